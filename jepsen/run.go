@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 	quietLasts   = 5 * time.Second
 	// healReserve is what is left for the last faults to be healed.
 	healReserve = 10 * time.Second
+	// unseenAttempts is how often a kind of fault is tried by itself at the end.
+	unseenAttempts = 2
 	// stopLimit is how long workloads may take to end.
 	stopLimit = 20 * time.Second
 	// readyLimit is how long all members may take to be ready after the last heal.
@@ -165,6 +168,9 @@ func (c *chaos) work(ctx context.Context) error {
 		<-faults.Done()
 	}
 	heal()
+	if c.mutant == "" {
+		c.repeatUnseen(ctx)
+	}
 	unguard()
 	guarding.Wait()
 	c.quiet(ctx)
@@ -184,6 +190,20 @@ func (c *chaos) work(ctx context.Context) error {
 	}
 	c.log.Mark(history.Mark{Kind: "note", Text: "end"}, struct{}{})
 	return ctx.Err()
+}
+
+// repeatUnseen injects, one at a time, the kinds of which no effect was seen: in a short run another fault may have hidden it, or its turn never came.
+func (c *chaos) repeatUnseen(ctx context.Context) {
+	for _, kind := range slices.Repeat(c.nemeses, unseenAttempts) {
+		if ctx.Err() != nil || slices.ContainsFunc(c.reports, func(r nemesis.Report) bool { return r.Kind == kind.Name && r.Effect != "" }) {
+			continue
+		}
+		one, cancel := context.WithTimeout(ctx, readyLimit)
+		if r := nemesis.Once(one, c.world, kind, c.log.Since); r.Text != "" || r.Error != "" {
+			c.faulted(r)
+		}
+		cancel()
+	}
 }
 
 // faulted notes what became of a fault.
