@@ -72,6 +72,7 @@ var arrows = []struct {
 	{"telemetry", nil, "it is a leaf that everyone may use"},
 	{"clock", nil, "it is a leaf, so that who grants a lease and who holds it go by one margin"},
 	{"pki", nil, "it is a leaf that everyone may use"},
+	{"testkit", nil, "the tests of every package use it"},
 	{"node", []string{"proto", "clock", "fsm", "mutant", "telemetry", "pki"}, "raft wiring stands on the state machine alone"},
 	{"client", []string{"proto", "clock"}, "programs of others use it: it knows the public API alone"},
 	{"sim", []string{"proto", "clock", "fsm", "node", "telemetry", "redundancy", "client"}, "it simulates a group of nodes, the levels of their servers, and instances that hold gate leases"},
