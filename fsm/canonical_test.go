@@ -2,43 +2,38 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
 	"reflect"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // TestCanonicalCoversEveryField fills each message that is in a digest, changes one field after the other, and asks for other bytes
-// each time. So a field that somebody adds to the protobuf and forgets here does not let members diverge unseen.
+// each time. So no field that the encoding leaves out lets members diverge unseen.
 func TestCanonicalCoversEveryField(t *testing.T) {
-	encode := map[proto.Message]func(c *canonical, m proto.Message){
-		&quoratev1.Topology{}:    func(c *canonical, m proto.Message) { c.topology(m.(*quoratev1.Topology)) },
-		&quoratev1.Generation{}:  func(c *canonical, m proto.Message) { c.generation(m.(*quoratev1.Generation)) },
-		&quoratev1.ApplyLease{}:  func(c *canonical, m proto.Message) { c.lease(m.(*quoratev1.ApplyLease)) },
-		&quoratev1.Maintenance{}: func(c *canonical, m proto.Message) { c.maintenance(m.(*quoratev1.Maintenance)) },
-		&quoratev1.Serving{}:     func(c *canonical, m proto.Message) { c.serving(m.(*quoratev1.Serving)) },
-		&quoratev1.Rollout{}:     func(c *canonical, m proto.Message) { c.rollout(m.(*quoratev1.Rollout)) },
-		&quoratev1.LevelChange{}: func(c *canonical, m proto.Message) { c.level(m.(*quoratev1.LevelChange)) },
-		&logv1.GroupRecord{}:     func(c *canonical, m proto.Message) { c.group(m.(*logv1.GroupRecord)) },
-		&logv1.MemberRecord{}:    func(c *canonical, m proto.Message) { c.member(m.(*logv1.MemberRecord)) },
-
-		&quoratev1.Partition{}:         func(c *canonical, m proto.Message) { c.partition(m.(*quoratev1.Partition)) },
-		&quoratev1.PartitionSettings{}: func(c *canonical, m proto.Message) { c.settings(m.(*quoratev1.PartitionSettings)) },
-		&quoratev1.Instance{}:          func(c *canonical, m proto.Message) { c.instance(m.(*quoratev1.Instance)) },
-		&logv1.PartitionsRecord{}:      func(c *canonical, m proto.Message) { c.partitionsRecord(m.(*logv1.PartitionsRecord)) },
-	}
-	for m := range encode {
-		fill(m.ProtoReflect(), "")
+	var encode []proto.Message
+	for _, name := range oneof((&logv1.SnapshotRecord{}).ProtoReflect(), "body") {
+		m := (&logv1.SnapshotRecord{}).ProtoReflect().NewField(recordBodies.Fields().ByName(protoreflect.Name(name))).Message()
+		fill(m, "")
+		encode = append(encode, m.Interface())
 	}
 	// A oneof has to be tried with each of its fields.
 	for _, name := range oneof((&logv1.Outcome{}).ProtoReflect(), "result") {
 		m := &logv1.Outcome{}
 		fill(m.ProtoReflect(), name)
-		encode[m] = func(c *canonical, m proto.Message) { c.outcome(m.(*logv1.Outcome)) }
+		encode = append(encode, m)
 	}
 	for _, name := range oneof((&logv1.Command{}).ProtoReflect(), "body") {
 		m := &logv1.Command{}
@@ -48,7 +43,7 @@ func TestCanonicalCoversEveryField(t *testing.T) {
 		}
 		// Only the body is in a fingerprint.
 		m.RequestId, m.Actor, m.WallTime = "", nil, nil
-		encode[m] = func(c *canonical, m proto.Message) { c.command(m.(*logv1.Command)) }
+		encode = append(encode, m)
 	}
 	// What the leader adds to a command is deliberately in no fingerprint.
 	words := map[string]bool{".complete_migration.drained": true}
@@ -56,10 +51,10 @@ func TestCanonicalCoversEveryField(t *testing.T) {
 		words["."+name+".gates_closed"] = true
 	}
 	leadersWords := 0
-	for m, enc := range encode {
+	for _, m := range encode {
 		bytesOf := func(m proto.Message) []byte {
 			var c canonical
-			enc(&c, m)
+			c.message(m)
 			return c
 		}
 		whole := bytesOf(m)
@@ -116,15 +111,18 @@ func TestLeadersWordsAreInNoFingerprint(t *testing.T) {
 	}
 }
 
-// gatedCommands returns the names of the commands that have the field gates_closed, and fails unless Gated says the same.
+// gatedCommands returns the names of the commands that have the field gates_closed, and fails unless Admit says the same.
 func gatedCommands(t *testing.T) (names []string) {
+	s := New()
+	apply(t, s, 0, sync("m1"), announce("m1", CommandVersion))
 	bodies := (&logv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
 	for i := range bodies.Len() {
 		field := bodies.Get(i)
 		c := &logv1.Command{}
 		fill(c.ProtoReflect(), string(field.Name()))
 		has := field.Message().Fields().ByName("gates_closed") != nil
-		if id, gated := Gated(c); gated != has || has && id == "" {
+		admitted := s.Admit(c)
+		if id, gated := admitted.Gate, admitted.Verdict == WaitsForGates; gated != has || has && id == "" {
 			t.Errorf("%s is gated %t at partition %q, want %t", field.Name(), gated, id, has)
 		}
 		if has {
@@ -219,7 +217,7 @@ func fill(m protoreflect.Message, of string) {
 		case f.IsMap():
 			m.Mutable(f).Map().Set(protoreflect.ValueOfString("name").MapKey(), protoreflect.ValueOfString("value"))
 		case f.IsList() && f.Message() == nil:
-			m.Mutable(f).List().Append(protoreflect.ValueOfString("value"))
+			m.Mutable(f).List().Append(other(f, m.Mutable(f).List().NewElement()))
 		case f.IsList() && m.Get(f).List().Len() == 0:
 			fill(m.Mutable(f).List().AppendMutable().Message(), of)
 		case f.IsList():
@@ -245,9 +243,10 @@ func change(m protoreflect.Message, path string, changed func(path string)) {
 			if f.Message() != nil {
 				change(v.List().Get(0).Message(), at+"[0]", changed)
 			} else {
-				v.List().Set(0, protoreflect.ValueOfString("another"))
+				before := v.List().Get(0)
+				v.List().Set(0, other(f, before))
 				changed(at + "[0]")
-				v.List().Set(0, protoreflect.ValueOfString("value"))
+				v.List().Set(0, before)
 			}
 			v.List().Append(v.List().Get(0))
 			changed(at)
@@ -275,6 +274,8 @@ func other(f protoreflect.FieldDescriptor, v protoreflect.Value) protoreflect.Va
 		return protoreflect.ValueOfBool(!v.Bool())
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(v.String() + "x")
+	case protoreflect.BytesKind:
+		return protoreflect.ValueOfBytes(append(bytes.Clone(v.Bytes()), 1))
 	case protoreflect.EnumKind:
 		return protoreflect.ValueOfEnum(v.Enum() + 1)
 	case protoreflect.Int32Kind:
@@ -298,5 +299,35 @@ func TestDigestsAreStable(t *testing.T) {
 	}}}
 	if got, want := TopologyDigest(top), "6e4cb08f"; got[:8] != want {
 		t.Errorf("the topology's digest is %s, and was %s…", got, want)
+	}
+}
+
+// TestCanonicalBytesOfReleases encodes every command, outcome and record as each release did.
+func TestCanonicalBytesOfReleases(t *testing.T) {
+	for _, path := range frozenFiles(t, "canonical.txt") {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(text)) {
+			var name, want, encoded string
+			if _, err := fmt.Sscan(line, &name, &want, &encoded); err != nil {
+				t.Fatal(err)
+			}
+			kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			m := kind.New().Interface()
+			raw, err := base64.StdEncoding.DecodeString(encoded[1:])
+			if err := errors.Join(err, proto.Unmarshal(raw, m)); err != nil {
+				t.Fatal(err)
+			}
+			var c canonical
+			c.message(m)
+			if sum := sha256.Sum256(c); hex.EncodeToString(sum[:8]) != want {
+				t.Fatalf("%s: %s {%v} has other bytes than it had. Is a new field missing in canonical_released.go?", path, name, m)
+			}
+		}
 	}
 }

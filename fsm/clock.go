@@ -12,12 +12,31 @@ import (
 // A stamp is taken before its entry commits, so a duration counted from the stamp of the entry that began it can be short by
 // the time of the commit. A lease that its holder counts from before it asked needs no more. What must never be short, the
 // drain barrier of partitions, starts at the first stamp whose leader_applied is at least the index of the entry that
-// began it (platform.md §2): see beginBarriers, and moment.
+// began it: see beginBarriers, and moment.
 type clock struct {
 	now      time.Duration
 	revision uint64
 	term     uint64
 	leader   string
+}
+
+var clockResource = resource{
+	name: "clock",
+	commands: []command{
+		ownCommand(1, (*application).openTerm),
+		// The entry's stamp is all that a tick is for, and the node takes a digest after the entry.
+		ownCommand(1, func(*application, *logv1.Tick) (*logv1.Outcome, *Refusal) { return done(), nil }),
+		ownCommand(1, func(*application, *logv1.MarkDigest) (*logv1.Outcome, *Refusal) { return done(), nil }),
+	},
+	records: []record{recordOf((*State).writeClock, (*State).restoreClock)},
+	digest: func(s *State, d *digester) {
+		d.int(int64(s.clock.now))
+		d.uint(s.clock.revision)
+		d.uint(s.clock.term)
+		d.str(s.clock.leader)
+	},
+	check:  (*State).checkClock,
+	gauges: []Gauge{{"quorate_state_revision", "Revision of the replicated state here.", (*State).Revision}},
 }
 
 // stamp takes the leader's reading if it is ahead of ours, so that cluster time never goes back.
@@ -79,9 +98,34 @@ func (a *application) openTerm(c *logv1.OpenTerm) (*logv1.Outcome, *Refusal) {
 	return done(), nil
 }
 
-// pulse does what is due at the current cluster time.
-func (a *application) pulse() (*logv1.Outcome, *Refusal) {
-	a.abandonLeases()
-	a.tellBarriers()
-	return done(), nil
+// Revision returns the Raft index of the last entry applied, 0 before the first.
+func (s *State) Revision() uint64 { return s.clock.revision }
+
+// Now returns cluster time: the time that the group has had a leader, since it began.
+func (s *State) Now() time.Duration { return s.clock.now }
+
+// Term returns the term of the last OpenTerm applied.
+func (s *State) Term() uint64 { return s.clock.term }
+
+// Leader returns the member that opened the term.
+func (s *State) Leader() string { return s.clock.leader }
+
+func (s *State) writeClock(put func(*logv1.Clock)) {
+	put(&logv1.Clock{Now: uint64(s.clock.now), Revision: s.clock.revision, Term: s.clock.term, Leader: s.clock.leader})
+}
+
+func (s *State) restoreClock(c *logv1.Clock) error {
+	if c.GetNow() > uint64(MaxClock) {
+		return fmt.Errorf("%w: cluster time %d is out of range", ErrCorrupt, c.GetNow())
+	}
+	s.clock = clock{now: time.Duration(c.GetNow()), revision: c.GetRevision(), term: c.GetTerm(), leader: c.GetLeader()}
+	return nil
+}
+
+// checkClock is the invariant of the clock.
+func (s *State) checkClock() error {
+	if s.clock.now < 0 || s.clock.now > MaxClock {
+		return fmt.Errorf("cluster time %d is out of range", s.clock.now)
+	}
+	return nil
 }

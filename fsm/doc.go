@@ -21,8 +21,9 @@
 // state over a restart.
 //
 // A few things only the leader can know, such as that nobody answers for a partition from memory any more. It gives its word for them in the command, and
-// takes it back where the leadership has changed ([Gated], [GatesClosed]).
+// takes it back where the leadership has changed ([State.Admit], [GatesClosed], [Disown]).
 //
-// Each noun is one slice in one file, always in the same order: its type, apply functions, queries, events, invariant. Topology
-// (topology.go) is the one to read first, then lease.go, serving.go, apply.go and partition.go; docs/adding-a-slice.md is the recipe for another.
+// Each resource is one registration (resource.go) in an ordered list (state.go), and one file with
+// its type, registration, apply functions, queries and invariant. maintenance.go is the smallest;
+// docs/adding-a-resource.md is the recipe for another.
 package fsm

@@ -17,6 +17,27 @@ type group struct {
 	removed []*logv1.RemovedMember
 }
 
+var groupResource = resource{
+	name:     "group",
+	commands: []command{ownCommand(GroupVersion, (*application).setGroupID).needing(groupIDVersion)},
+	records:  []record{recordOf((*State).writeGroup, (*State).restoreGroup)},
+	digest: func(s *State, d *digester) {
+		if d.section(14, s.group.id != "") {
+			d.message(s.group.record())
+		}
+	},
+	check: (*State).checkGroup,
+}
+
+// groupIDVersion lets founders set the id before anybody has announced a version: they have told
+// each other theirs.
+func groupIDVersion(c *logv1.Command) uint32 {
+	if c.GetSetGroupId().GetAtFounding() {
+		return 1
+	}
+	return GroupVersion
+}
+
 // setGroupID gives the group its id, once.
 func (a *application) setGroupID(c *logv1.SetGroupID) (*logv1.Outcome, *Refusal) {
 	switch {
@@ -64,14 +85,18 @@ func (g group) record() *logv1.GroupRecord {
 	return &logv1.GroupRecord{Id: g.id, Upgraded: g.upgraded, Removed: g.removed}
 }
 
-func (c *canonical) group(g *logv1.GroupRecord) {
-	c.str(g.GetId())
-	c.bool(g.GetUpgraded())
-	c.uint(uint64(len(g.GetRemoved())))
-	for _, r := range g.GetRemoved() {
-		c.str(r.GetId())
-		c.uint(r.GetRevision())
+func (s *State) writeGroup(put func(*logv1.GroupRecord)) {
+	if s.group.id != "" {
+		put(s.group.record())
 	}
+}
+
+func (s *State) restoreGroup(r *logv1.GroupRecord) error {
+	if s.group.id != "" {
+		return errRecordTwice
+	}
+	s.group = group{id: r.GetId(), upgraded: r.GetUpgraded(), removed: r.GetRemoved()}
+	return nil
 }
 
 // checkGroup is the invariant of the group.

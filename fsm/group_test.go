@@ -36,11 +36,11 @@ func TestMembersCountOnceHeard(t *testing.T) {
 func TestOlderMembersHoldTheGroupIDBack(t *testing.T) {
 	s := New()
 	apply(t, s, 0, sync("m1", "m2"), announce("m1", GroupVersion), announce("m2", GroupVersion-1))
-	if s.Accepts(setGroupID("g", false)) == nil {
+	if refusedAtAdmission(s, setGroupID("g", false)) == nil {
 		t.Error("the id is accepted, and m2 would stop at it")
 	}
 	apply(t, s, 0, announce("m2", GroupVersion))
-	if r := s.Accepts(setGroupID("g", false)); r != nil {
+	if r := refusedAtAdmission(s, setGroupID("g", false)); r != nil {
 		t.Error(r)
 	}
 }

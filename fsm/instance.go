@@ -13,7 +13,7 @@ import (
 )
 
 // instances holds the processes that check gates and are known (partitions.md §2). The gate leases that they hold are volatile and not here: the leader
-// grants them, and gives its word in each command that would make what they know wrong that none stands (Gated). What is here tells a new
+// grants them, and gives its word in each command that would make what they know wrong that none stands (gate.go). What is here tells a new
 // leader whether any can, and whom an early completion has to hear from.
 type instances struct {
 	byID tree.Map[string, instance]
@@ -21,6 +21,23 @@ type instances struct {
 	gone moment
 	// undrained is until when one that is gone without its word that no write is in flight may have let writes in: for as long as a lease lasts.
 	undrained moment
+}
+
+var instanceResource = resource{
+	name:   "instance",
+	create: func(s *State) { s.instances = newInstances() },
+	share:  func(from, to *State) { to.instances = from.instances.snapshot() },
+	commands: []command{
+		publicCommand(partitionVersion, (*application).registerInstance),
+		publicCommand(partitionVersion, (*application).removeInstance),
+		ownCommand(partitionVersion, (*application).forgetInstance),
+	},
+	records: []record{recordOf((*State).writeInstances, (*State).restoreInstance)},
+	digest:  (*State).digestInstances,
+	check:   (*State).checkInstances,
+	gauges: []Gauge{
+		{"quorate_instances", "Registered instances, which may hold gate leases.", func(s *State) uint64 { return uint64(s.InstanceCount()) }},
+	},
 }
 
 type instance struct {
@@ -36,51 +53,6 @@ func (i *instances) snapshot() instances {
 	s := *i
 	s.byID = i.byID.Snapshot()
 	return s
-}
-
-// Gated returns the partition of a command that makes what holders of gate leases know of it wrong; false if there is none.
-func Gated(c *logv1.Command) (partition string, gated bool) {
-	partition, word := gate(c)
-	return partition, word != nil
-}
-
-// GatesClosed puts the leader's word into a command, which must be Gated: no instance answers for its partition from memory, and none will before the
-// fate of the command is known. With false it is taken back, as from an entry that was appended under another leadership than the one that gave it.
-func GatesClosed(c *logv1.Command, word bool) {
-	if _, closed := gate(c); closed != nil {
-		*closed = word
-	}
-	if b := c.GetCompleteMigration(); b != nil && !word {
-		b.Drained = false
-	}
-}
-
-// gate returns the partition of a gated command and where it has the leader's word.
-func gate(c *logv1.Command) (partition string, closed *bool) {
-	switch b := c.GetBody().(type) {
-	case *logv1.Command_SetPlacement:
-		return b.SetPlacement.GetPartition(), &b.SetPlacement.GatesClosed
-	case *logv1.Command_DeletePartition:
-		return b.DeletePartition.GetPartition(), &b.DeletePartition.GatesClosed
-	case *logv1.Command_BeginMigration:
-		return b.BeginMigration.GetPartition(), &b.BeginMigration.GatesClosed
-	case *logv1.Command_CutoverMigration:
-		return b.CutoverMigration.GetPartition(), &b.CutoverMigration.GatesClosed
-	case *logv1.Command_CompleteMigration:
-		return b.CompleteMigration.GetPartition(), &b.CompleteMigration.GatesClosed
-	case *logv1.Command_AbortMigration:
-		return b.AbortMigration.GetPartition(), &b.AbortMigration.GatesClosed
-	}
-	return "", nil
-}
-
-// checkGates refuses a gated command without the leader's word. That is never remembered as its answer, since the node proposes it again.
-func checkGates(c *logv1.Command) *Refusal {
-	if partition, closed := gate(c); closed != nil && !*closed {
-		return refuse(logv1.Kind_KIND_UNAVAILABLE, ReasonGatesNotClosed, "",
-			"the leadership changed while the gates of partition %s were closed; nothing was changed", quote(partition))
-	}
-	return nil
 }
 
 // registerInstance makes an instance known. Repeating it with the session that is registered changes nothing; with another one it is a new run of it,
@@ -246,4 +218,29 @@ func (s *State) checkInstances() error {
 	}
 	// What an instance may have let in can lie as far ahead as a lease is long.
 	return cmp.Or(gone.check(s.clock, 0), undrained.check(s.clock, GateEnd(MaxGateTTL)))
+}
+
+func (s *State) writeInstances(put func(*logv1.InstanceRecord)) {
+	for _, i := range s.instances.byID.All() {
+		put(&logv1.InstanceRecord{Instance: i.record, Session: i.session})
+	}
+}
+
+func (s *State) restoreInstance(r *logv1.InstanceRecord) error {
+	record := cmp.Or(r.GetInstance(), &quoratev1.Instance{})
+	if s.instances.byID.Set(record.GetId(), instance{record: record, session: r.GetSession()}) {
+		return errRecordTwice
+	}
+	return nil
+}
+
+func (s *State) digestInstances(d *digester) {
+	if n := s.instances.byID.Len(); d.section(13, n > 0) {
+		d.uint(uint64(n))
+		for _, i := range s.instances.byID.All() {
+			d.message(i.record)
+			d.str(i.session)
+			d.drain()
+		}
+	}
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -21,6 +22,30 @@ type leases struct {
 	open      tree.Map[leaseKey, *quoratev1.ApplyLease]
 	deadlines tree.Map[leaseDeadline, struct{}] // Of the open leases.
 	ended     tree.Map[endedLease, *quoratev1.ApplyLease]
+}
+
+var leaseResource = resource{
+	name:   "lease",
+	create: func(s *State) { s.leases = newLeases() },
+	share:  func(from, to *State) { to.leases = from.leases.snapshot() },
+	commands: []command{
+		publicCommand(1, (*application).beginLease),
+		publicCommand(1, (*application).endLease),
+	},
+	records: []record{recordOf(
+		func(s *State, put func(*quoratev1.ApplyLease)) {
+			putAll(&s.leases.open, put)
+			putAll(&s.leases.ended, put)
+		},
+		func(s *State, l *quoratev1.ApplyLease) error { return s.leases.restore(l) },
+	)},
+	digest: func(s *State, d *digester) {
+		digestList(d, &s.leases.open)
+		digestList(d, &s.leases.ended)
+	},
+	check:    (*State).checkLeases,
+	deadline: func(s *State) (time.Duration, bool) { return s.leases.nextDeadline() },
+	pulse:    (*application).abandonLeases,
 }
 
 // leaseKey is LeaseKey, ordered by server first.
@@ -349,4 +374,21 @@ func (s *State) midApplyIn(set string, setOf func(server string) string) (first,
 func (l *leases) nextDeadline() (time.Duration, bool) {
 	due, _, ok := l.deadlines.First()
 	return due.at, ok
+}
+
+// restore puts back an open or ended lease; ended ones of a server come oldest first.
+func (l *leases) restore(lease *quoratev1.ApplyLease) error {
+	key := keyOf(lease)
+	if lease.GetState() != quoratev1.LeaseState_LEASE_STATE_OPEN {
+		if len(l.endedOf(key.server)) >= MaxEndedLeases {
+			return fmt.Errorf("%w: server %s has too many ended leases", ErrCorrupt, quote(key.server))
+		}
+		l.keepEnded(lease)
+		return nil
+	}
+	if l.open.Set(key, lease) {
+		return fmt.Errorf("%w: an open lease of server %s is there twice", ErrCorrupt, quote(key.server))
+	}
+	l.deadlines.Set(deadlineOf(lease), struct{}{})
+	return nil
 }

@@ -17,6 +17,21 @@ type levels struct {
 	changes tree.Map[levelKey, *quoratev1.LevelChange]
 }
 
+var levelResource = resource{
+	name:   "level",
+	create: func(s *State) { s.levels.changes = tree.New[levelKey, *quoratev1.LevelChange](levelKey.compare) },
+	share:  func(from, to *State) { to.levels.changes = from.levels.changes.Snapshot() },
+	commands: []command{
+		ownCommand(rolloutVersion, (*application).recordLevels),
+	},
+	records: []record{
+		recordsIn(func(s *State) *tree.Map[levelKey, *quoratev1.LevelChange] { return &s.levels.changes },
+			func(c *quoratev1.LevelChange) levelKey { return levelKey{c.GetServer(), c.GetNumber()} }),
+	},
+	digest: func(s *State, d *digester) { digestSection(d, 9, &s.levels.changes) },
+	check:  (*State).checkLevels,
+}
+
 // maxServiceLevel is the greatest ServiceLevel, a Byte.
 const maxServiceLevel = 255
 
@@ -29,12 +44,6 @@ type levelKey struct {
 func (k levelKey) compare(l levelKey) int {
 	return cmp.Or(strings.Compare(k.server, l.server), cmp.Compare(k.number, l.number))
 }
-
-func newLevels() levels {
-	return levels{changes: tree.New[levelKey, *quoratev1.LevelChange](levelKey.compare)}
-}
-
-func (l *levels) snapshot() levels { return levels{changes: l.changes.Snapshot()} }
 
 // recordLevels keeps changes of level. One whose number is not above the last that is kept of its server was recorded before: a
 // server that does not know whether its command was applied sends it again.

@@ -120,9 +120,6 @@ const (
 	MaxRecordBytes = 4 << 20
 )
 
-// CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = 4
-
 // GroupVersion is the command version that brought the group's id, its list of removed members, and Actor.via.
 const GroupVersion = 4
 

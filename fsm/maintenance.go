@@ -17,11 +17,19 @@ type maintenance struct {
 	active tree.Map[string, *quoratev1.Maintenance]
 }
 
-func newMaintenance() maintenance {
-	return maintenance{active: tree.New[string, *quoratev1.Maintenance](strings.Compare)}
+var maintenanceResource = resource{
+	name:   "maintenance",
+	create: func(s *State) { s.maintenance.active = tree.New[string, *quoratev1.Maintenance](strings.Compare) },
+	share:  func(from, to *State) { to.maintenance.active = from.maintenance.active.Snapshot() },
+	commands: []command{
+		publicCommand(1, (*application).setMaintenance),
+	},
+	records: []record{
+		recordsIn(func(s *State) *tree.Map[string, *quoratev1.Maintenance] { return &s.maintenance.active }, (*quoratev1.Maintenance).GetServer),
+	},
+	digest: func(s *State, d *digester) { digestList(d, &s.maintenance.active) },
+	check:  (*State).checkMaintenance,
 }
-
-func (m *maintenance) snapshot() maintenance { return maintenance{active: m.active.Snapshot()} }
 
 // setMaintenance declares or withdraws maintenance. Declaring it again may change the reason and the estimated return, and
 // keeps since when it is.

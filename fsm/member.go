@@ -22,18 +22,28 @@ type members struct {
 	byID tree.Map[string, *logv1.MemberRecord]
 }
 
+var memberResource = resource{
+	name:   "member",
+	create: func(s *State) { s.members.byID = tree.New[string, *logv1.MemberRecord](strings.Compare) },
+	share:  func(from, to *State) { to.members.byID = from.members.byID.Snapshot() },
+	commands: []command{
+		ownCommand(1, (*application).syncMembers),
+		ownCommand(1, (*application).announceMember),
+		ownCommand(1, (*application).adoptGeneration),
+	},
+	records: []record{
+		recordsIn(func(s *State) *tree.Map[string, *logv1.MemberRecord] { return &s.members.byID }, (*logv1.MemberRecord).GetId),
+	},
+	digest: func(s *State, d *digester) { digestList(d, &s.members.byID) },
+	check:  (*State).checkMembers,
+}
+
 // What a MemberChange event says.
 const (
 	MemberJoined  = "joined"
 	MemberChanged = "changed"
 	MemberRemoved = "removed"
 )
-
-func newMembers() members {
-	return members{byID: tree.New[string, *logv1.MemberRecord](strings.Compare)}
-}
-
-func (m *members) snapshot() members { return members{byID: m.byID.Snapshot()} }
 
 // Departed says whether a member has left the group and is kept only because the current topology names it.
 func Departed(m *logv1.MemberRecord) bool { return m.GetRaftAddress() == "" }
@@ -204,6 +214,17 @@ func (s *State) Members() []*logv1.MemberRecord {
 		all = append(all, m)
 	}
 	return all
+}
+
+// CheckRemoval refuses to take a member out of Raft's configuration while the state needs it.
+func (s *State) CheckRemoval(id string) *Refusal {
+	set, _, ok := s.Server(id)
+	if !ok {
+		return nil
+	}
+	r := refuse(logv1.Kind_KIND_PRECONDITION, ReasonMemberInTopology, "id", "%s runs a server of set %s: publish a topology without it first", id, set.GetId())
+	r.Details = map[string]string{"set": set.GetId()}
+	return r
 }
 
 // CommandVersion returns the command set that every member can apply: the lowest that any has announced, and 1 before the first has. A learner counts once it

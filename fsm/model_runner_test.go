@@ -10,9 +10,9 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// trial applies entries to three states and the model. One state is used as it comes; one goes through a snapshot file now and then, one through
+// modelRunner applies entries to three states and the model. One state is used as it comes; one goes through a snapshot file now and then, one through
 // State.Snapshot. All must agree with the model, equal each other, keep every invariant, and no snapshot taken on the way may change.
-type trial struct {
+type modelRunner struct {
 	model                   *model
 	index                   uint64
 	plain, restored, forked *State
@@ -26,9 +26,9 @@ type keptSnapshot struct {
 	digest [32]byte
 }
 
-// newTrial begins with a group of all servers.
-func newTrial(t *rapid.T) *trial {
-	r := &trial{model: newModel(), plain: New(), restored: New(), forked: New()}
+// newModelRunner begins with a group of all servers.
+func newModelRunner(t *rapid.T) *modelRunner {
+	r := &modelRunner{model: newModel(), plain: New(), restored: New(), forked: New()}
 	all := &logv1.SyncMembers{}
 	for _, id := range servers {
 		all.Members = append(all.Members, &logv1.SyncMembers_Member{Id: id, RaftAddress: id + ":1"})
@@ -38,13 +38,13 @@ func newTrial(t *rapid.T) *trial {
 }
 
 // elapse moves the leader's clock, mostly forward, sometimes back as under a new leader.
-func (r *trial) elapse(t *rapid.T, steps ...time.Duration) {
+func (r *modelRunner) elapse(t *rapid.T, steps ...time.Duration) {
 	r.clock = max(r.clock+rapid.SampledFrom(steps).Draw(t, "elapsed"), 0)
 }
 
 // apply applies one entry, whose leader had applied everything up to applied when it took the stamp. Each of its n commands is drawn when the model has applied
 // those before.
-func (r *trial) apply(t *rapid.T, applied uint64, n int, draw func() *logv1.Command) {
+func (r *modelRunner) apply(t *rapid.T, applied uint64, n int, draw func() *logv1.Command) {
 	r.index += uint64(rapid.IntRange(1, 3).Draw(t, "skip")) // Raft's own entries take indexes too.
 	e, want := &logv1.Entry{Clock: uint64(r.clock), LeaderApplied: applied}, make([]string, n)
 	r.model.stamp(r.clock, applied, r.index)
@@ -93,7 +93,7 @@ func (r *trial) apply(t *rapid.T, applied uint64, n int, draw func() *logv1.Comm
 }
 
 // repeat does the given actions, and in between takes snapshots in every way.
-func (r *trial) repeat(t *rapid.T, actions map[string]func(*rapid.T)) {
+func (r *modelRunner) repeat(t *rapid.T, actions map[string]func(*rapid.T)) {
 	keep := func(s *State) *State {
 		snapshot := s.Snapshot()
 		r.kept = append(r.kept, keptSnapshot{snapshot, snapshot.Digest()})

@@ -85,7 +85,7 @@ func (m *model) apply(c *logv1.Command) string {
 
 func canonicalOf(c *logv1.Command) []byte {
 	var b canonical
-	b.command(c)
+	b.message(c)
 	return b
 }
 
@@ -403,7 +403,7 @@ func drawPolicies(t *rapid.T) *quoratev1.RedundancyPolicies {
 // TestModel puts random entries to the trial.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		r := newTrial(t)
+		r := newModelRunner(t)
 		r.repeat(t, map[string]func(*rapid.T){
 			"entry": func(t *rapid.T) {
 				r.elapse(t, 0, time.Second, time.Minute, -30*time.Second, 6*time.Minute)

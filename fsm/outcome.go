@@ -44,13 +44,13 @@ func instanceIs(i *quoratev1.Instance) *logv1.Outcome {
 }
 
 // answer stamps what a command's applier returned with the revision, cluster time and generation after it.
-func (a *application) answer(o *logv1.Outcome, r *Refusal) *logv1.Outcome {
+func (s *State) answer(o *logv1.Outcome, r *Refusal) *logv1.Outcome {
 	if r != nil {
 		o = &logv1.Outcome{Result: &logv1.Outcome_Refusal{Refusal: r.Refusal}}
 	}
-	o.Revision = a.clock.revision
-	o.Clock = uint64(a.clock.now)
-	o.Generation = a.generationNumber()
+	o.Revision = s.clock.revision
+	o.Clock = uint64(s.clock.now)
+	o.Generation = s.generationNumber()
 	return o
 }
 

@@ -28,6 +28,40 @@ type partitions struct {
 	epochFloor uint64
 }
 
+var partitionResource = resource{
+	name:   "partition",
+	create: func(s *State) { s.partitions = newPartitions() },
+	share:  func(from, to *State) { to.partitions = from.partitions.snapshot() },
+	commands: []command{
+		publicCommand(partitionVersion, (*application).createPartitions),
+		gatedCommand((*application).setPlacement),
+		gatedCommand((*application).deletePartition),
+		gatedCommand((*application).beginMigration),
+		publicCommand(partitionVersion, (*application).reportMigration),
+		gatedCommand((*application).cutoverMigration),
+		gatedCommand((*application).completeMigration),
+		gatedCommand((*application).abortMigration),
+		publicCommand(partitionVersion, (*application).setPartitionSettings),
+	},
+	records: []record{
+		recordOf((*State).writePartitionsRecord, (*State).restorePartitionsRecord),
+		recordOf((*State).writePartitions, (*State).restorePartitions),
+		recordOf((*State).writeMigrations, (*State).restoreMigration),
+	},
+	digest: (*State).digestPartitions,
+	check:  (*State).checkPartitions,
+	stamped: func(a *application, leaderApplied uint64) {
+		a.settleMoments(leaderApplied)
+		a.beginBarriers(leaderApplied)
+	},
+	deadline: func(s *State) (time.Duration, bool) { return s.partitions.barriers.nextDeadline(s.clock.now) },
+	pulse:    (*application).tellBarriers,
+	gauges: []Gauge{
+		{"quorate_partitions", "Partitions in the replicated state here.", func(s *State) uint64 { return uint64(s.partitions.byID.Len()) }},
+		{"quorate_partitions_migrating", "Partitions that migrate.", func(s *State) uint64 { return uint64(s.partitions.migrating.Len()) }},
+	},
+}
+
 // partition is a record of the state. It is small, because there may be millions.
 type partition struct {
 	placement, previous string

@@ -165,13 +165,13 @@ func TestPartitionsWaitForEveryMember(t *testing.T) {
 		removeInstance("k", "i", "s", true), forgetInstance("i", "s"),
 	}
 	for _, c := range commands {
-		if r := s.Accepts(c); r.GetReason() != ReasonNotYetSupported {
+		if r := refusedAtAdmission(s, c); r.GetReason() != ReasonNotYetSupported {
 			t.Errorf("%v is accepted: %v", c, r)
 		}
 	}
 	apply(t, s, 0, announce("m2", partitionVersion))
 	for _, c := range commands {
-		if r := s.Accepts(c); r != nil {
+		if r := refusedAtAdmission(s, c); r != nil {
 			t.Errorf("%v is refused: %v", c, r)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// say puts a partition into the words of sayPartition, as far as the model knows of it.
+// say puts a partition into the words of formatPartition, as far as the model knows of it.
 func (p *modelPartitions) say(id string) string {
 	v := p.byID[id]
 	if v == nil {
@@ -33,8 +33,8 @@ func (p *modelPartitions) say(id string) string {
 	return out
 }
 
-// saySame does it for what the state says.
-func saySame(v *quoratev1.Partition) string {
+// formatSame does it for what the state says.
+func formatSame(v *quoratev1.Partition) string {
 	out := fmt.Sprintf("%s %s %s %s %d %d %v", v.GetId(), phaseName(v.GetPhase()), v.GetPlacement(), v.GetPreviousPlacement(), v.GetEpoch(), v.GetRevision(),
 		v.GetDrainBarrier().AsDuration())
 	if m := v.GetMigration(); m != nil {
@@ -55,7 +55,7 @@ func (p *modelPartitions) compare(t *rapid.T, s *State, events []*quoratev1.Even
 	for _, id := range partitionIDs {
 		have := "none"
 		if v, r := s.Partition(id); r == nil {
-			have = saySame(v)
+			have = formatSame(v)
 		}
 		if want := p.say(id); have != want {
 			t.Fatalf("partition is %s, want %s", have, want)
@@ -78,8 +78,8 @@ func (p *modelPartitions) compare(t *rapid.T, s *State, events []*quoratev1.Even
 			t.Fatalf("partition %s may be completed early %t and waits for it since epoch %d; want %t, %t", id, s.MayCompleteEarly(id), early[id], may, waits)
 		}
 	}
-	have := fmt.Sprint(saySettings(s.PartitionSettings()), s.LongestGateTTL())
-	want := fmt.Sprint(saySettings(partitionSettings{barrier: p.barrier, leastBarrier: p.least, earlyFloor: p.floor, gateTTL: p.ttl}.message()), p.longest())
+	have := fmt.Sprint(formatSettings(s.PartitionSettings()), s.LongestGateTTL())
+	want := fmt.Sprint(formatSettings(partitionSettings{barrier: p.barrier, leastBarrier: p.least, earlyFloor: p.floor, gateTTL: p.ttl}.message()), p.longest())
 	if have != want {
 		t.Fatalf("settings %s, want %s", have, want)
 	}

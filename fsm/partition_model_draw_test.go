@@ -113,7 +113,7 @@ func drawPartitionCommand(t *rapid.T, p *modelPartitions, number int) *logv1.Com
 func TestPartitionModel(t *testing.T) {
 	seen := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
-		r, number := newTrial(t), 0
+		r, number := newModelRunner(t), 0
 		r.repeat(t, map[string]func(*rapid.T){
 			"entry": func(t *rapid.T) {
 				r.elapse(t, 0, time.Second, 5*time.Second, 30*time.Second, -10*time.Second, 11*time.Minute)

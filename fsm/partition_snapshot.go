@@ -7,17 +7,19 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	logv1 "quorate/proto/quorate/log/v1"
-	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // partitionsInBlock is how many partitions go into one record of a snapshot: with the longest ids that is a third of MaxRecordBytes.
 const partitionsInBlock = 4096
 
-// writePartitions writes what there is of partitions and instances; nothing where there is nothing, so that older members can read it.
-func (s *State) writePartitions(out *snapshotWriter) {
+// writePartitionsRecord writes nothing where nothing was changed, so that older members can read the snapshot.
+func (s *State) writePartitionsRecord(put func(*logv1.PartitionsRecord)) {
 	if record := s.partitionsRecord(); record != nil {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_PartitionsOfGroup{PartitionsOfGroup: record}})
+		put(record)
 	}
+}
+
+func (s *State) writePartitions(put func(*logv1.PartitionBlock)) {
 	block, names := &logv1.PartitionBlock{}, map[string]uint32{}
 	name := func(v string) uint32 {
 		n, ok := names[v]
@@ -30,7 +32,7 @@ func (s *State) writePartitions(out *snapshotWriter) {
 	}
 	flush := func() {
 		if len(block.Ids) > 0 {
-			out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Partitions{Partitions: block}})
+			put(block)
 		}
 		block.Ids, block.Placements, block.Previous = block.Ids[:0], block.Placements[:0], block.Previous[:0]
 		block.Epochs, block.Revisions, block.DrainBarriers, block.Names = block.Epochs[:0], block.Revisions[:0], block.DrainBarriers[:0], block.Names[:0]
@@ -52,14 +54,12 @@ func (s *State) writePartitions(out *snapshotWriter) {
 		}
 	}
 	flush()
+}
+
+func (s *State) writeMigrations(put func(*logv1.MigrationRecord)) {
 	for id := range s.partitions.migrating.All() {
 		p, _ := s.partitions.byID.Get(id)
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Migration{Migration: &logv1.MigrationRecord{
-			Partition: id, Migration: p.migration.record, BarrierPassed: p.migration.passed,
-		}}})
-	}
-	for _, i := range s.instances.byID.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Instance{Instance: &logv1.InstanceRecord{Instance: i.record, Session: i.session}}})
+		put(&logv1.MigrationRecord{Partition: id, Migration: p.migration.record, BarrierPassed: p.migration.passed})
 	}
 }
 
@@ -163,38 +163,25 @@ func (s *State) restoreMigration(r *logv1.MigrationRecord) error {
 	return nil
 }
 
-// digestPartitions adds partitions and instances to a digest; nothing where there is nothing.
-func (s *State) digestPartitions(c *canonical, flush func()) {
-	if record := s.partitionsRecord(); record != nil {
-		c.uint(12)
-		c.partitionsRecord(record)
+func (s *State) digestPartitions(d *digester) {
+	if record := s.partitionsRecord(); d.section(12, record != nil) {
+		d.message(record)
 	}
-	if n := s.partitions.byID.Len(); n > 0 {
-		c.uint(10)
-		c.uint(uint64(n))
-		for id, p := range s.partitions.byID.All() {
-			if c.partitionRecord(id, p); len(*c) > 4096 {
-				flush()
-			}
+	if !d.section(10, s.partitions.byID.Len() > 0) {
+		return
+	}
+	d.uint(uint64(s.partitions.byID.Len()))
+	for id, p := range s.partitions.byID.All() {
+		d.str(id)
+		d.str(p.placement)
+		d.str(p.previous)
+		d.uint(p.epoch)
+		d.uint(p.revision)
+		d.uint(uint64(p.barrier))
+		if d.bool(p.migration != nil); p.migration != nil {
+			d.message(p.migration.record)
+			d.bool(p.migration.passed)
 		}
-		flush()
+		d.drain()
 	}
-	if n := s.instances.byID.Len(); n > 0 {
-		c.uint(13)
-		c.uint(uint64(n))
-		for _, i := range s.instances.byID.All() {
-			c.instance(i.record)
-			c.str(i.session)
-			flush()
-		}
-	}
-	flush()
-}
-
-func (s *State) restoreInstance(r *logv1.InstanceRecord) (twice bool) {
-	record := r.GetInstance()
-	if record == nil {
-		record = &quoratev1.Instance{}
-	}
-	return s.instances.byID.Set(record.GetId(), instance{record: record, session: r.GetSession()})
 }

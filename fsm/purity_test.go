@@ -23,6 +23,7 @@ var allowedImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha256", "crypto/subtle", "encoding/binary", "encoding/hex", "errors", "fmt", "hash", "hash/crc32", "io", "iter", "maps",
 	"net/netip", "slices", "strconv", "strings", "time",
 	"google.golang.org/protobuf/proto",
+	"google.golang.org/protobuf/reflect/protoreflect",
 	"google.golang.org/protobuf/types/known/durationpb",
 	"google.golang.org/protobuf/types/known/timestamppb",
 	"quorate/fsm/tree",

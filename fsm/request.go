@@ -23,6 +23,18 @@ type requests struct {
 	byAge tree.Map[uint64, *request]
 }
 
+var requestResource = resource{
+	name:   "request",
+	create: func(s *State) { s.requests = newRequests() },
+	share:  func(from, to *State) { to.requests = from.requests.snapshot() },
+	records: []record{
+		recordOf((*State).writeRequests, func(s *State, r *logv1.RememberedRequest) error { return s.requests.restore(r) }),
+	},
+	digest:  (*State).digestRequests,
+	check:   (*State).checkRequests,
+	stamped: func(a *application, _ uint64) { a.requests.prune(a.clock.now) },
+}
+
 type request struct {
 	age         uint64 // Its place in the order of remembering. It is made anew by a restore, and so is in no digest.
 	key         string
@@ -113,18 +125,29 @@ func (s *State) recall(r *request) *logv1.Outcome {
 	return stampedLike(published(g), r.outcome)
 }
 
-// Answered is the answer that a command with a request id was given before, nil if none is remembered. The node asks where it refuses a command without an
-// entry: a repeat of one that took effect must not be told that it did not.
-func (s *State) Answered(c *logv1.Command) *logv1.Outcome {
-	info, ok := describe(c)
-	if !ok || !info.public {
-		return nil
+func (s *State) writeRequests(put func(*logv1.RememberedRequest)) {
+	for _, r := range s.requests.byAge.All() {
+		put(&logv1.RememberedRequest{Key: r.key, Fingerprint: r.fingerprint[:], Outcome: r.outcome})
 	}
-	before, ok := s.requests.find(requestKey(c.GetActor().GetName(), c.GetRequestId()), s.clock.now)
-	if !ok || before.fingerprint != fingerprint(c) {
-		return nil
+}
+
+// restore puts back a remembered answer; they come oldest first.
+func (q *requests) restore(r *logv1.RememberedRequest) error {
+	if len(r.GetFingerprint()) != sha256.Size || q.byKey.Has(r.GetKey()) || q.byAge.Len() >= MaxRequests {
+		return fmt.Errorf("%w: a remembered request is one of too many, there twice, or has no fingerprint", ErrCorrupt)
 	}
-	return s.recall(before)
+	q.remember(r.GetKey(), [sha256.Size]byte(r.GetFingerprint()), r.GetOutcome())
+	return nil
+}
+
+func (s *State) digestRequests(d *digester) {
+	d.uint(uint64(s.requests.byAge.Len()))
+	for _, r := range s.requests.byAge.All() {
+		d.str(r.key)
+		d.canonical = append(d.canonical, r.fingerprint[:]...)
+		d.message(r.outcome)
+		d.drain()
+	}
 }
 
 // checkRequests is the invariant of the request memory.

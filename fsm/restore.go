@@ -2,19 +2,16 @@ package fsm
 
 import (
 	"bufio"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
 	"io"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	logv1 "quorate/proto/quorate/log/v1"
-	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // Restore reads a snapshot to its end and returns the state in it. It is all or nothing: whatever is wrong with the
@@ -32,8 +29,6 @@ func Restore(r io.Reader) (*State, error) {
 	if err := in.trailer(); err != nil {
 		return nil, err
 	}
-	_, newest, _ := s.topology.kept.Last()
-	s.topology.setCurrent(newest)
 	if err := s.Check(); err != nil {
 		return nil, fmt.Errorf("snapshot: %w: %w", ErrCorrupt, err)
 	}
@@ -158,8 +153,9 @@ func (s *State) readRecords(in *snapshotReader) error {
 		if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, record); err != nil {
 			return corrupt("record %d can't be decoded", in.records-1)
 		}
-		if _, isClock := record.GetBody().(*logv1.SnapshotRecord_Clock); isClock != (in.records == 1) {
-			return corrupt("the clock must be the first record, and only that")
+		first := resources[0].records[0].field
+		if record.ProtoReflect().Has(first) != (in.records == 1) {
+			return corrupt("the %s must be the first record, and only that", first.Name())
 		}
 		if err := s.restoreRecord(record); err != nil {
 			return fmt.Errorf("snapshot: record %d: %w", in.records-1, err)
@@ -173,73 +169,10 @@ func (s *State) readRecords(in *snapshotReader) error {
 
 // restoreRecord puts one record into the state. That the whole makes sense is for Check to say.
 func (s *State) restoreRecord(record *logv1.SnapshotRecord) error {
-	twice := false
-	switch b := record.GetBody().(type) {
-	case *logv1.SnapshotRecord_Clock:
-		if b.Clock.GetNow() > uint64(MaxClock) {
-			return fmt.Errorf("%w: cluster time %d is out of range", ErrCorrupt, b.Clock.GetNow())
-		}
-		s.clock = clock{
-			now: time.Duration(b.Clock.GetNow()), revision: b.Clock.GetRevision(), term: b.Clock.GetTerm(), leader: b.Clock.GetLeader(),
-		}
-	case *logv1.SnapshotRecord_Generation:
-		twice = s.topology.kept.Set(b.Generation.GetNumber(), b.Generation)
-	case *logv1.SnapshotRecord_Lease:
-		return s.leases.restore(b.Lease)
-	case *logv1.SnapshotRecord_Maintenance:
-		twice = s.maintenance.active.Set(b.Maintenance.GetServer(), b.Maintenance)
-	case *logv1.SnapshotRecord_Member:
-		twice = s.members.byID.Set(b.Member.GetId(), b.Member)
-	case *logv1.SnapshotRecord_Request:
-		return s.requests.restore(b.Request)
-	case *logv1.SnapshotRecord_Serving:
-		twice = s.servings.byServer.Set(b.Serving.GetServer(), b.Serving)
-	case *logv1.SnapshotRecord_Rollout:
-		twice = s.rollouts.bySet.Set(b.Rollout.GetSet(), b.Rollout)
-	case *logv1.SnapshotRecord_Level:
-		twice = s.levels.changes.Set(levelKey{b.Level.GetServer(), b.Level.GetNumber()}, b.Level)
-	case *logv1.SnapshotRecord_PartitionsOfGroup:
-		return s.restorePartitionsRecord(b.PartitionsOfGroup)
-	case *logv1.SnapshotRecord_Partitions:
-		return s.restorePartitions(b.Partitions)
-	case *logv1.SnapshotRecord_Migration:
-		return s.restoreMigration(b.Migration)
-	case *logv1.SnapshotRecord_Instance:
-		twice = s.restoreInstance(b.Instance)
-	case *logv1.SnapshotRecord_Group:
-		twice = s.group.id != ""
-		s.group = group{id: b.Group.GetId(), upgraded: b.Group.GetUpgraded(), removed: b.Group.GetRemoved()}
-	default:
+	m := record.ProtoReflect()
+	field := m.WhichOneof(recordBodies)
+	if field == nil || registered.records[field.Number()] == nil {
 		return fmt.Errorf("%w: it is of a kind that this program does not know", ErrCorrupt)
 	}
-	if twice {
-		return fmt.Errorf("%w: it is there twice", ErrCorrupt)
-	}
-	return nil
-}
-
-// restore puts back an open or ended lease; ended ones of a server come oldest first.
-func (l *leases) restore(lease *quoratev1.ApplyLease) error {
-	key := keyOf(lease)
-	if lease.GetState() != quoratev1.LeaseState_LEASE_STATE_OPEN {
-		if len(l.endedOf(key.server)) >= MaxEndedLeases {
-			return fmt.Errorf("%w: server %s has too many ended leases", ErrCorrupt, quote(key.server))
-		}
-		l.keepEnded(lease)
-		return nil
-	}
-	if l.open.Set(key, lease) {
-		return fmt.Errorf("%w: an open lease of server %s is there twice", ErrCorrupt, quote(key.server))
-	}
-	l.deadlines.Set(deadlineOf(lease), struct{}{})
-	return nil
-}
-
-// restore puts back a remembered answer; they come oldest first.
-func (q *requests) restore(r *logv1.RememberedRequest) error {
-	if len(r.GetFingerprint()) != sha256.Size || q.byKey.Has(r.GetKey()) || q.byAge.Len() >= MaxRequests {
-		return fmt.Errorf("%w: a remembered request is one of too many, there twice, or has no fingerprint", ErrCorrupt)
-	}
-	q.remember(r.GetKey(), [sha256.Size]byte(r.GetFingerprint()), r.GetOutcome())
-	return nil
+	return registered.records[field.Number()].restore(s, m.Get(field).Message().Interface())
 }

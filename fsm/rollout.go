@@ -19,6 +19,22 @@ type rollouts struct {
 	bySet tree.Map[string, *quoratev1.Rollout]
 }
 
+var rolloutResource = resource{
+	name:   "rollout",
+	create: func(s *State) { s.rollouts = newRollouts() },
+	share:  func(from, to *State) { to.rollouts.bySet = from.rollouts.bySet.Snapshot() },
+	commands: []command{
+		ownCommand(rolloutVersion, (*application).beginApply),
+		ownCommand(rolloutVersion, (*application).endApply),
+		publicCommand(rolloutVersion, (*application).resumeApply),
+	},
+	records: []record{
+		recordsIn(func(s *State) *tree.Map[string, *quoratev1.Rollout] { return &s.rollouts.bySet }, (*quoratev1.Rollout).GetSet),
+	},
+	digest: func(s *State, d *digester) { digestSection(d, 8, &s.rollouts.bySet) },
+	check:  (*State).checkRollouts,
+}
+
 // Short names of the states.
 const (
 	rolloutRunning = quoratev1.RolloutState_ROLLOUT_STATE_RUNNING
@@ -42,8 +58,6 @@ const (
 func newRollouts() rollouts {
 	return rollouts{bySet: tree.New[string, *quoratev1.Rollout](strings.Compare)}
 }
-
-func (r *rollouts) snapshot() rollouts { return rollouts{bySet: r.bySet.Snapshot()} }
 
 // beginApply opens the apply lease of a server whose turn it is. The same server may repeat it, as it does when it was restarted: it
 // counts another attempt, and the watchdog still counts from the first.

@@ -77,8 +77,8 @@ func FindSet(t *quoratev1.Topology, id string) *quoratev1.RedundantSet {
 // sameSet says whether two sets have no difference that is in a digest.
 func sameSet(a, b *quoratev1.RedundantSet) bool {
 	var x, y canonical
-	x.set(a)
-	y.set(b)
+	x.message(a)
+	y.message(b)
 	return string(x) == string(y)
 }
 

@@ -24,11 +24,22 @@ type servings struct {
 	byServer tree.Map[string, *quoratev1.Serving]
 }
 
-func newServings() servings {
-	return servings{byServer: tree.New[string, *quoratev1.Serving](strings.Compare)}
+var servingResource = resource{
+	name:   "serving",
+	create: func(s *State) { s.servings.byServer = tree.New[string, *quoratev1.Serving](strings.Compare) },
+	share:  func(from, to *State) { to.servings.byServer = from.servings.byServer.Snapshot() },
+	commands: []command{
+		// Another leader may have renewed the leases that were found to have run out.
+		ownCommand(rolloutVersion, (*application).assignServing).disownedBy(func(c *logv1.Command) { c.GetAssignServing().Lapsed = nil }),
+		// No right has generation 0, so the command does nothing.
+		ownCommand(rolloutVersion, (*application).releaseServing).disownedBy(func(c *logv1.Command) { c.GetReleaseServing().Generation = 0 }),
+	},
+	records: []record{
+		recordsIn(func(s *State) *tree.Map[string, *quoratev1.Serving] { return &s.servings.byServer }, (*quoratev1.Serving).GetServer),
+	},
+	digest: func(s *State, d *digester) { digestSection(d, 7, &s.servings.byServer) },
+	check:  (*State).checkServing,
 }
-
-func (v *servings) snapshot() servings { return servings{byServer: v.byServer.Snapshot()} }
 
 // assignServing gives a server the right of the set that it is in. Every right that stands against it must be listed as lapsed, and
 // is dropped. The server's own former right gives way too: it has asked under the current generation. Repeating it for the

@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	logv1 "quorate/proto/quorate/log/v1"
 )
@@ -51,7 +52,15 @@ type snapshotWriter struct {
 func (s *State) WriteTo(w io.Writer) (int64, error) {
 	out := &snapshotWriter{out: bufio.NewWriterSize(w, 64<<10), sum: crc32.New(castagnoli)}
 	out.write(binary.BigEndian.AppendUint32([]byte(snapshotMagic), snapshotVersion))
-	s.writeRecords(out)
+	for _, r := range resources {
+		for _, kind := range r.records {
+			record := &logv1.SnapshotRecord{}
+			kind.write(s, func(body proto.Message) {
+				record.ProtoReflect().Set(kind.field, protoreflect.ValueOfMessage(body.ProtoReflect()))
+				out.record(record)
+			})
+		}
+	}
 	out.write([]byte{0})
 	out.write(binary.BigEndian.AppendUint64(nil, out.records))
 	out.write(out.sum.Sum(nil))
@@ -59,46 +68,6 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 		out.err = out.out.Flush()
 	}
 	return out.written, out.err
-}
-
-// writeRecords writes every record, in the order in which the digest takes them.
-func (s *State) writeRecords(out *snapshotWriter) {
-	out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Clock{Clock: &logv1.Clock{
-		Now: uint64(s.clock.now), Revision: s.clock.revision, Term: s.clock.term, Leader: s.clock.leader,
-	}}})
-	for _, g := range s.topology.kept.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Generation{Generation: g}})
-	}
-	for _, l := range s.leases.open.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Lease{Lease: l}})
-	}
-	for _, l := range s.leases.ended.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Lease{Lease: l}})
-	}
-	for _, m := range s.maintenance.active.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Maintenance{Maintenance: m}})
-	}
-	for _, m := range s.members.byID.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Member{Member: m}})
-	}
-	for _, r := range s.requests.byAge.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Request{Request: &logv1.RememberedRequest{
-			Key: r.key, Fingerprint: r.fingerprint[:], Outcome: r.outcome,
-		}}})
-	}
-	for _, v := range s.servings.byServer.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Serving{Serving: v}})
-	}
-	for _, r := range s.rollouts.bySet.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Rollout{Rollout: r}})
-	}
-	for _, c := range s.levels.changes.All() {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Level{Level: c}})
-	}
-	s.writePartitions(out)
-	if s.group.id != "" {
-		out.record(&logv1.SnapshotRecord{Body: &logv1.SnapshotRecord_Group{Group: s.group.record()}})
-	}
 }
 
 func (w *snapshotWriter) record(record *logv1.SnapshotRecord) {

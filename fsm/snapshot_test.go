@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -23,7 +24,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-var freeze = flag.Bool("freeze", false, "write the last of the frozen snapshots anew; never one that was shipped")
+var freeze = flag.String("freeze", "", "write a snapshot of the sample state to this `file`, which must not exist")
 
 // sample returns a state that has something in every slice.
 func sample(t testing.TB) *State {
@@ -211,26 +212,48 @@ func write(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
-// frozen are the snapshots in testdata/snapshot, oldest first: one for each format version, and for each kind of record that came later without one. Only the
-// last may be frozen anew, and that only before it was shipped.
-var frozen = []string{"v1", "v1-partitions"}
+// frozenFiles returns the files of all releases whose names match a pattern.
+func frozenFiles(t testing.TB, pattern string) []string {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join("..", "testdata", "*", pattern))
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("no frozen file is called %s: %v", pattern, err)
+	}
+	return paths
+}
+
+// freezeSnapshot writes a state with its digest to a new file. What was released is never written again.
+func freezeSnapshot(t testing.TB, s *State, path string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(file, "%x\n%s", s.Digest(), hex.Dump(write(t, s)))
+	return errors.Join(err, file.Close())
+}
+
+func TestFreezeOverwritesNothing(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "snapshot.txt")
+	if err := freezeSnapshot(t, New(), path); err != nil {
+		t.Fatal(err)
+	}
+	before, _ := os.ReadFile(path)
+	err := freezeSnapshot(t, sample(t), path)
+	if after, _ := os.ReadFile(path); !errors.Is(err, os.ErrExist) || !bytes.Equal(before, after) {
+		t.Errorf("frozen again: %v, with %d bytes in place of %d", err, len(after), len(before))
+	}
+}
 
 // TestFrozenSnapshots restores every snapshot that was ever frozen. It has the digest that it had, and is written again byte for byte: so a state that holds
 // nothing of what came later, such as partitions, is the same to members that don't know of it.
 func TestFrozenSnapshots(t *testing.T) {
-	path := func(name string) string { return "testdata/snapshot/" + name + ".txt" }
-	if *freeze {
-		s := sample(t)
-		text := fmt.Sprintf("%x\n%s", s.Digest(), hex.Dump(write(t, s)))
-		if err := os.WriteFile(path(frozen[len(frozen)-1]), []byte(text), 0o644); err != nil {
+	if *freeze != "" {
+		if err := freezeSnapshot(t, sample(t), *freeze); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if files, err := os.ReadDir("testdata/snapshot"); err != nil || len(files) != len(frozen) {
-		t.Errorf("there are %d files of frozen snapshots, %v; want %v", len(files), err, frozen)
-	}
-	for _, name := range frozen {
-		text, err := os.ReadFile(path(name))
+	for _, name := range frozenFiles(t, "snapshot-*.txt") {
+		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"strconv"
 
@@ -20,6 +22,23 @@ type topologies struct {
 	// servers finds a server of the current generation by its member. It is made with the generation and never changed,
 	// so snapshots share it.
 	servers map[string]serverPlace
+}
+
+var topologyResource = resource{
+	name:   "topology",
+	create: func(s *State) { s.topology = newTopologies() },
+	share:  func(from, to *State) { to.topology = from.topology.snapshot() },
+	commands: []command{
+		publicCommand(1, (*application).publishTopology).needing(publishVersion),
+		publicCommand(1, (*application).rollbackTopology),
+		ownCommand(rolloutVersion, (*application).swapRoles),
+	},
+	records: []record{
+		recordOf(func(s *State, put func(*quoratev1.Generation)) { putAll(&s.topology.kept, put) }, (*State).restoreGeneration),
+	},
+	digest: func(s *State, d *digester) { digestList(d, &s.topology.kept) },
+	check:  (*State).checkTopology,
+	gauges: []Gauge{{"quorate_state_generation", "Current generation of the topology here.", (*State).generationNumber}},
 }
 
 // serverPlace is a server and the set that it is in.
@@ -45,6 +64,15 @@ func (t *topologies) setCurrent(g *quoratev1.Generation) {
 			t.servers[server.GetMember()] = serverPlace{set, server}
 		}
 	}
+}
+
+// publishVersion is the command version that a publish needs: an older member would take no notice
+// of force or of policies.
+func publishVersion(c *logv1.Command) uint32 {
+	if p := c.GetPublishTopology(); p.GetForce() || p.GetForceSet() != "" || hasPolicies(p.GetTopology()) {
+		return rolloutVersion
+	}
+	return 1
 }
 
 func (a *application) publishTopology(c *logv1.PublishTopology) (*logv1.Outcome, *Refusal) {
@@ -282,4 +310,27 @@ func (s *State) checkServers() error {
 		return fmt.Errorf("%d servers in the topology, %d in the index", count, len(s.topology.servers))
 	}
 	return nil
+}
+
+func (s *State) restoreGeneration(g *quoratev1.Generation) error {
+	if s.topology.kept.Set(g.GetNumber(), g) {
+		return errRecordTwice
+	}
+	if g.GetNumber() >= s.generationNumber() {
+		s.topology.setCurrent(g)
+	}
+	return nil
+}
+
+// domainTopology begins the bytes of a topology's digest.
+const domainTopology = "quorate.topology/1"
+
+// TopologyDigest returns the SHA-256 of the canonical bytes of a topology, in hex. Two topologies have the same digest
+// exactly if they do not differ by Diff; give it the normal form that ValidateTopology returns.
+func TopologyDigest(t *quoratev1.Topology) string {
+	var c canonical
+	c.str(domainTopology)
+	c.message(t)
+	sum := sha256.Sum256(c)
+	return hex.EncodeToString(sum[:])
 }

@@ -97,7 +97,7 @@ func normalise(draft *quoratev1.Topology) (*quoratev1.Topology, *Refusal) {
 		t.Sets = append(t.Sets, normal)
 	}
 	var c canonical
-	if c.topology(t); len(c) > MaxTopologyBytes {
+	if c.message(t); len(c) > MaxTopologyBytes {
 		return nil, invalid(ReasonTopologyTooLarge, "topology", "%d bytes are more than the %d allowed", len(c), MaxTopologyBytes)
 	}
 	return t, nil

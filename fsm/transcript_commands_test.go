@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -19,11 +20,11 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// notebook runs one transcript: a state, the entries that were applied to it, and what they did, in words.
+// transcript runs one transcript: a state, the entries that were applied to it, and what they did, in words.
 //
 // Every directive that is a command becomes an entry of its own, at the next index, stamped with the reading that "clock" set
 // last. After each, the invariants are checked, and the state must come through a snapshot with the same digest.
-type notebook struct {
+type transcript struct {
 	state   *State
 	reading time.Duration
 	index   uint64
@@ -42,7 +43,7 @@ func newSeen() *seen {
 // wallStart is the wall time of cluster time 0 in transcripts.
 var wallStart = time.Date(2026, 3, 1, 6, 0, 0, 0, time.UTC)
 
-func (n *notebook) run(t *testing.T, d *datadriven.TestData) string {
+func (n *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "clock":
 		n.reading = duration(t, d)
@@ -54,7 +55,7 @@ func (n *notebook) run(t *testing.T, d *datadriven.TestData) string {
 	case "publish", "rollback", "adopt", "begin", "end", "maintenance", "sync", "announce", "open-term", "tick", "pulse", "mark-digest",
 		"assign", "release", "level", "begin-apply", "end-apply", "resume", "swap", "set-group-id":
 		return n.apply(t, n.index+1, n.entry(t, d))
-	case "create", "place", "delete", "migrate", "report", "cutover", "complete", "abort", "settings", "register", "remove", "forget":
+	case "propose", "create", "place", "delete", "migrate", "report", "cutover", "complete", "abort", "settings", "register", "remove", "forget":
 		return n.apply(t, n.index+1, n.entry(t, d))
 	default:
 		return n.query(t, d)
@@ -71,7 +72,7 @@ func duration(t *testing.T, d *datadriven.TestData) time.Duration {
 
 // entry builds the entry that a directive stands for. Its leader had applied everything before when it took the stamp, or up to applied=N. times=N puts the command into it N times, each with a request id of its own
 // (and publish request id of its own, where that is given), and expecting the generation that the one before it made.
-func (n *notebook) entry(t *testing.T, d *datadriven.TestData) *logv1.Entry {
+func (n *transcript) entry(t *testing.T, d *datadriven.TestData) *logv1.Entry {
 	e := &logv1.Entry{Clock: uint64(n.reading), LeaderApplied: number(t, d, "applied", n.index)}
 	times := number(t, d, "times", 1)
 	if d.Cmd == "assign" && d.HasArg("everybody") {
@@ -94,7 +95,7 @@ func (n *notebook) entry(t *testing.T, d *datadriven.TestData) *logv1.Entry {
 	return e
 }
 
-func (n *notebook) command(t *testing.T, d *datadriven.TestData, i uint64) *logv1.Command {
+func (n *transcript) command(t *testing.T, d *datadriven.TestData, i uint64) *logv1.Command {
 	first := ""
 	if len(d.CmdArgs) > 0 && len(d.CmdArgs[0].Vals) == 0 {
 		first = d.CmdArgs[0].Key
@@ -104,6 +105,12 @@ func (n *notebook) command(t *testing.T, d *datadriven.TestData, i uint64) *logv
 		apply += "." + strconv.FormatUint(i, 10)
 	}
 	switch d.Cmd {
+	case "propose": // Any command, in protobuf's text format.
+		c := &logv1.Command{}
+		if err := prototext.Unmarshal([]byte(d.Input), c); err != nil {
+			d.Fatalf(t, "%v", err)
+		}
+		return c
 	case "publish":
 		if first != "same" {
 			n.draft = draft(t, d)
@@ -180,7 +187,7 @@ func expand(t *testing.T, args []datadriven.CmdArg) (all []datadriven.CmdArg) {
 }
 
 // redundancyCommand builds the commands of serving rights, roll-outs and levels. The generation is the current one where none is given.
-func (n *notebook) redundancyCommand(t *testing.T, d *datadriven.TestData, first string, i uint64) *logv1.Command {
+func (n *transcript) redundancyCommand(t *testing.T, d *datadriven.TestData, first string, i uint64) *logv1.Command {
 	generation := number(t, d, "generation", n.state.CurrentGeneration().GetNumber())
 	switch d.Cmd {
 	case "assign":
@@ -222,7 +229,7 @@ func (n *notebook) redundancyCommand(t *testing.T, d *datadriven.TestData, first
 }
 
 // apply applies an entry and says in words what it did; of many commands only the last answer.
-func (n *notebook) apply(t *testing.T, index uint64, e *logv1.Entry) string {
+func (n *transcript) apply(t *testing.T, index uint64, e *logv1.Entry) string {
 	n.last = e
 	outcomes, events, err := n.state.ApplyEntry(index, e)
 	if err != nil {
@@ -242,14 +249,14 @@ func (n *notebook) apply(t *testing.T, index uint64, e *logv1.Entry) string {
 			n.seen.bodies[bodyName(body)] = true
 		}
 		if i == len(outcomes)-1 {
-			fmt.Fprintf(&out, "%d @%v: %s\n", o.GetRevision(), time.Duration(o.GetClock()), sayOutcome(o))
+			fmt.Fprintf(&out, "%d @%v: %s\n", o.GetRevision(), time.Duration(o.GetClock()), formatOutcome(o))
 		}
 	}
 	const shown = 12
 	for i, ev := range events {
 		n.seen.events[eventName(ev)] = true
 		if i < shown {
-			fmt.Fprintf(&out, "  event %s\n", sayEvent(ev))
+			fmt.Fprintf(&out, "  event %s\n", formatEvent(ev))
 		}
 	}
 	if len(events) > shown {
@@ -269,7 +276,7 @@ func eventName(e *quoratev1.Event) string {
 }
 
 // verify checks the invariants, and sends the state through a snapshot: what comes out goes on in its place.
-func (n *notebook) verify(t *testing.T) {
+func (n *transcript) verify(t *testing.T) {
 	t.Helper()
 	if err := n.state.Check(); err != nil {
 		t.Fatal(err)

@@ -1,10 +1,16 @@
 package fsm
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -12,7 +18,7 @@ import (
 
 // How transcripts put things into words.
 
-func sayOutcome(o *logv1.Outcome) string {
+func formatOutcome(o *logv1.Outcome) string {
 	if r := RefusalOf(o); r != nil {
 		out := fmt.Sprintf("refused, %s %s", strings.TrimPrefix(r.GetKind().String(), "KIND_"), r.GetReason())
 		if r.GetField() != "" {
@@ -25,21 +31,23 @@ func sayOutcome(o *logv1.Outcome) string {
 	}
 	switch {
 	case o.GetGenerationPublished() != nil:
-		return "published " + sayGeneration(o.GetGenerationPublished())
+		return "published " + formatGeneration(o.GetGenerationPublished())
 	case o.GetLease() != nil:
-		return "lease " + sayLease(o.GetLease())
+		return "lease " + formatLease(o.GetLease())
 	case o.GetMaintenance() != nil:
-		return "maintenance " + sayMaintenance(o.GetMaintenance())
+		return "maintenance " + formatMaintenance(o.GetMaintenance())
 	case o.GetRollout() != nil:
-		return sayRollout(o.GetRollout())
-	case sayPartitionOutcome(o) != "":
-		return sayPartitionOutcome(o)
-	default:
+		return formatRollout(o.GetRollout())
+	case formatPartitionOutcome(o) != "":
+		return formatPartitionOutcome(o)
+	case o.GetDone() != nil:
 		return "done"
+	default:
+		return formatChoice(o, "result")
 	}
 }
 
-func sayGeneration(g *quoratev1.Generation) string {
+func formatGeneration(g *quoratev1.Generation) string {
 	out := fmt.Sprintf("generation %d (%.8s) by %s with %s at %v", g.GetNumber(), g.GetDigest(), g.GetActor().GetName(),
 		g.GetPublishRequestId(), g.GetClusterTime().AsDuration())
 	if g.GetRollbackOf() != 0 {
@@ -54,7 +62,7 @@ func sayGeneration(g *quoratev1.Generation) string {
 	return out
 }
 
-func sayLease(l *quoratev1.ApplyLease) string {
+func formatLease(l *quoratev1.ApplyLease) string {
 	out := fmt.Sprintf("%s/%d/%s of set %s", l.GetKey().GetServer(), l.GetKey().GetGeneration(), l.GetKey().GetPublishRequestId(), l.GetSet())
 	switch l.GetState() {
 	case quoratev1.LeaseState_LEASE_STATE_OPEN:
@@ -70,7 +78,7 @@ func sayLease(l *quoratev1.ApplyLease) string {
 	return out + ", by " + l.GetActor().GetName()
 }
 
-func sayRollout(r *quoratev1.Rollout) string {
+func formatRollout(r *quoratev1.Rollout) string {
 	out := fmt.Sprintf("roll-out of %d in %s, %s %s", r.GetGeneration(), r.GetSet(), r.GetApply(), strings.TrimPrefix(r.GetState().String(), "ROLLOUT_STATE_"))
 	if r.GetHandOverFrom() != "" {
 		out += ", to be handed over from " + r.GetHandOverFrom()
@@ -93,7 +101,7 @@ func sayRollout(r *quoratev1.Rollout) string {
 	return out
 }
 
-func sayServing(v *quoratev1.Serving) string {
+func formatServing(v *quoratev1.Serving) string {
 	out := fmt.Sprintf("%s of set %s, generation %d, since %v", v.GetServer(), v.GetSet(), v.GetGeneration(), v.GetSince().AsDuration())
 	if v.GetStandIn() {
 		out += ", stands in"
@@ -104,12 +112,12 @@ func sayServing(v *quoratev1.Serving) string {
 	return out
 }
 
-func sayLevel(c *quoratev1.LevelChange) string {
+func formatLevel(c *quoratev1.LevelChange) string {
 	return fmt.Sprintf("%s #%d %d → %d %s as %s of %s under %d at %s %q", c.GetServer(), c.GetNumber(), c.GetBefore(), c.GetAfter(), c.GetBand(),
 		c.GetRole(), c.GetSet(), c.GetGeneration(), c.GetAt().AsTime().Format("15:04:05"), c.GetReasons())
 }
 
-func sayMaintenance(m *quoratev1.Maintenance) string {
+func formatMaintenance(m *quoratev1.Maintenance) string {
 	if !m.GetActive() {
 		return "off " + m.GetServer()
 	}
@@ -123,32 +131,42 @@ func sayMaintenance(m *quoratev1.Maintenance) string {
 	return out
 }
 
-func sayEvent(e *quoratev1.Event) string {
+func formatEvent(e *quoratev1.Event) string {
 	out := fmt.Sprintf("%d.%d ", e.GetRevision(), e.GetSequence())
 	switch b := e.GetBody().(type) {
 	case *quoratev1.Event_TopologyPublished:
-		return out + "published: " + sayGeneration(b.TopologyPublished)
+		return out + "published: " + formatGeneration(b.TopologyPublished)
 	case *quoratev1.Event_LeaseBegun:
-		return out + "lease begun: " + sayLease(b.LeaseBegun)
+		return out + "lease begun: " + formatLease(b.LeaseBegun)
 	case *quoratev1.Event_LeaseEnded:
-		return out + "lease ended: " + sayLease(b.LeaseEnded)
+		return out + "lease ended: " + formatLease(b.LeaseEnded)
 	case *quoratev1.Event_LeaseAbandoned:
-		return out + "lease abandoned: " + sayLease(b.LeaseAbandoned)
+		return out + "lease abandoned: " + formatLease(b.LeaseAbandoned)
 	case *quoratev1.Event_MaintenanceChanged:
-		return out + "maintenance: " + sayMaintenance(b.MaintenanceChanged)
+		return out + "maintenance: " + formatMaintenance(b.MaintenanceChanged)
 	case *quoratev1.Event_MemberChanged:
 		return out + "member " + b.MemberChanged.GetId() + " " + b.MemberChanged.GetChange()
 	case *quoratev1.Event_GenerationAdopted:
 		return out + fmt.Sprintf("member %s adopted generation %d", b.GenerationAdopted.GetMember(), b.GenerationAdopted.GetGeneration())
 	case *quoratev1.Event_RolloutChanged:
-		return out + sayRollout(b.RolloutChanged)
+		return out + formatRollout(b.RolloutChanged)
 	case *quoratev1.Event_ServingAssigned:
-		return out + "serving assigned: " + sayServing(b.ServingAssigned)
+		return out + "serving assigned: " + formatServing(b.ServingAssigned)
 	case *quoratev1.Event_ServingReleased:
-		return out + "serving released: " + sayServing(b.ServingReleased)
+		return out + "serving released: " + formatServing(b.ServingReleased)
 	case *quoratev1.Event_LevelChanged:
-		return out + "level: " + sayLevel(b.LevelChanged)
+		return out + "level: " + formatLevel(b.LevelChanged)
 	default:
-		return out + sayPartitionEvent(e)
+		return out + formatPartitionEvent(e)
 	}
+}
+
+// formatChoice shows the field of a oneof that has no wording of its own, as JSON.
+func formatChoice(m proto.Message, oneof protoreflect.Name) string {
+	r := m.ProtoReflect()
+	field := r.WhichOneof(r.Descriptor().Oneofs().ByName(oneof))
+	text, _ := protojson.Marshal(r.Get(field).Message().Interface())
+	var stable bytes.Buffer
+	json.Compact(&stable, text)
+	return fmt.Sprint(field.Name(), " ", stable.String())
 }

@@ -96,10 +96,10 @@ func optional(t *testing.T, d *datadriven.TestData, key string) *durationpb.Dura
 }
 
 // partitionQuery answers the directives that change nothing; false where a directive is none.
-func (n *notebook) partitionQuery(t *testing.T, out *strings.Builder, s *State, d *datadriven.TestData) bool {
+func (n *transcript) partitionQuery(t *testing.T, out *strings.Builder, s *State, d *datadriven.TestData) bool {
 	page := func(found []*quoratev1.Partition, last string, more bool) {
 		for _, p := range found {
-			fmt.Fprintln(out, sayPartition(p))
+			fmt.Fprintln(out, formatPartition(p))
 		}
 		if more {
 			fmt.Fprintf(out, "more after %s\n", last)
@@ -114,7 +114,7 @@ func (n *notebook) partitionQuery(t *testing.T, out *strings.Builder, s *State, 
 			fmt.Fprintf(out, "%s: %s\n", r.GetReason(), r.Error())
 			break
 		}
-		fmt.Fprintln(out, sayPartition(p))
+		fmt.Fprintln(out, formatPartition(p))
 	case "partitions":
 		page(s.PartitionPage(text(d, "after", ""), text(d, "prefix", ""), text(d, "at", ""), limit))
 	case "migrations":
@@ -138,11 +138,11 @@ func (n *notebook) partitionQuery(t *testing.T, out *strings.Builder, s *State, 
 			fmt.Fprintf(out, "pass, write at %s\n", r.GetWritePlacement())
 			break
 		}
-		fmt.Fprintln(out, sayOutcome(&logv1.Outcome{Result: &logv1.Outcome_Refusal{Refusal: s.StaleEpoch(id, epoch).Refusal}}))
+		fmt.Fprintln(out, formatOutcome(&logv1.Outcome{Result: &logv1.Outcome_Refusal{Refusal: s.StaleEpoch(id, epoch).Refusal}}))
 	case "instances":
 		for i, record := range s.Instances() {
 			session := s.InstanceSessions()[i]
-			fmt.Fprintf(out, "%s with %s\n", sayInstance(record), session.Session)
+			fmt.Fprintf(out, "%s with %s\n", formatInstance(record), session.Session)
 			if r := s.CheckInstance(session.ID, session.Session); r != nil {
 				t.Fatal(r)
 			}
@@ -161,31 +161,31 @@ func (n *notebook) partitionQuery(t *testing.T, out *strings.Builder, s *State, 
 			fmt.Fprintf(out, "%s in cutover since epoch %d, may be completed once all have drained: %t\n", c.GetPartition(), c.GetEpoch(), s.MayCompleteEarly(c.GetPartition()))
 		}
 	case "settings-in-force":
-		fmt.Fprintf(out, "%s; a lease lasts %v, and one that stands at most %v\n", saySettings(s.PartitionSettings()), s.GateTTL(), s.LongestGateTTL())
+		fmt.Fprintf(out, "%s; a lease lasts %v, and one that stands at most %v\n", formatSettings(s.PartitionSettings()), s.GateTTL(), s.LongestGateTTL())
 	default:
 		return false
 	}
 	return true
 }
 
-// sayPartitionOutcome puts the answers of partitions and instances into words; empty where it is another.
-func sayPartitionOutcome(o *logv1.Outcome) string {
+// formatPartitionOutcome puts the answers of partitions and instances into words; empty where it is another.
+func formatPartitionOutcome(o *logv1.Outcome) string {
 	switch r := o.GetResult().(type) {
 	case *logv1.Outcome_PartitionsMade:
 		return fmt.Sprintf("made at epoch %d", r.PartitionsMade.GetEpoch())
 	case *logv1.Outcome_PartitionMoved:
-		return sayPartition(r.PartitionMoved.GetPartition()) + map[bool]string{true: ", early"}[r.PartitionMoved.GetEarly()]
+		return formatPartition(r.PartitionMoved.GetPartition()) + map[bool]string{true: ", early"}[r.PartitionMoved.GetEarly()]
 	case *logv1.Outcome_PartitionSettings:
-		return saySettings(r.PartitionSettings)
+		return formatSettings(r.PartitionSettings)
 	case *logv1.Outcome_Instance:
-		return sayInstance(r.Instance)
+		return formatInstance(r.Instance)
 	default:
 		return ""
 	}
 }
 
-// sayPartitionEvent does the same for their events.
-func sayPartitionEvent(e *quoratev1.Event) string {
+// formatPartitionEvent does the same for their events.
+func formatPartitionEvent(e *quoratev1.Event) string {
 	switch b := e.GetBody().(type) {
 	case *quoratev1.Event_PartitionsCreated:
 		c, shown := b.PartitionsCreated, b.PartitionsCreated.GetIds()
@@ -197,17 +197,17 @@ func sayPartitionEvent(e *quoratev1.Event) string {
 		return out + because(c.GetNote())
 	case *quoratev1.Event_PartitionChanged:
 		c := b.PartitionChanged
-		out := fmt.Sprintf("%s: %s%s", strings.TrimPrefix(c.GetTransition().String(), "PARTITION_TRANSITION_"), sayPartition(c.GetPartition()), because(c.GetNote()))
+		out := fmt.Sprintf("%s: %s%s", strings.TrimPrefix(c.GetTransition().String(), "PARTITION_TRANSITION_"), formatPartition(c.GetPartition()), because(c.GetNote()))
 		if c.GetEnded() != nil {
-			out += ", ended: " + sayMigration(c.GetEnded())
+			out += ", ended: " + formatMigration(c.GetEnded())
 		}
 		return out + map[bool]string{true: ", early"}[c.GetEarly()]
 	case *quoratev1.Event_PartitionSettingsChanged:
-		return "settings: " + saySettings(b.PartitionSettingsChanged)
+		return "settings: " + formatSettings(b.PartitionSettingsChanged)
 	case *quoratev1.Event_InstanceChanged:
-		return "instance " + b.InstanceChanged.GetChange() + ": " + sayInstance(b.InstanceChanged.GetInstance())
+		return "instance " + b.InstanceChanged.GetChange() + ": " + formatInstance(b.InstanceChanged.GetInstance())
 	default:
-		return "unknown"
+		return formatChoice(e, "body")
 	}
 }
 
@@ -218,7 +218,7 @@ func because(note string) string {
 	return fmt.Sprintf(" (%s)", note)
 }
 
-func sayPartition(p *quoratev1.Partition) string {
+func formatPartition(p *quoratev1.Partition) string {
 	out := fmt.Sprintf("%s %s at %s, epoch %d of revision %d", p.GetId(), phaseName(p.GetPhase()), p.GetPlacement(), p.GetEpoch(), p.GetRevision())
 	if p.GetPreviousPlacement() != "" {
 		out += ", before at " + p.GetPreviousPlacement()
@@ -227,12 +227,12 @@ func sayPartition(p *quoratev1.Partition) string {
 		out += fmt.Sprintf(", its barrier %v", p.GetDrainBarrier().AsDuration())
 	}
 	if p.GetMigration() != nil {
-		out += ", " + sayMigration(p.GetMigration())
+		out += ", " + formatMigration(p.GetMigration())
 	}
 	return out
 }
 
-func sayMigration(m *quoratev1.Migration) string {
+func formatMigration(m *quoratev1.Migration) string {
 	out := fmt.Sprintf("%s → %s since %v by %s, barrier %v", m.GetFrom(), m.GetTo(), m.GetBegun().AsDuration(), m.GetActor().GetName(), m.GetDrainBarrier().AsDuration())
 	for _, said := range []struct {
 		is   bool
@@ -253,11 +253,11 @@ func sayMigration(m *quoratev1.Migration) string {
 	return out + because(m.GetNote())
 }
 
-func saySettings(p *quoratev1.PartitionSettings) string {
+func formatSettings(p *quoratev1.PartitionSettings) string {
 	return fmt.Sprintf("barrier %v, at least %v, early not before %v, gate TTL %v", p.GetDrainBarrier().AsDuration(), p.GetMinDrainBarrier().AsDuration(),
 		p.GetEarlyFloor().AsDuration(), p.GetGateTtl().AsDuration())
 }
 
-func sayInstance(i *quoratev1.Instance) string {
+func formatInstance(i *quoratev1.Instance) string {
 	return fmt.Sprintf("%s of %s, revision %d", i.GetId(), i.GetActor().GetName(), i.GetRevision())
 }

@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"slices"
 	"strconv"
@@ -21,12 +20,13 @@ import (
 // at least once (and, as after every command, brought through a snapshot), each event, each reason of a refusal.
 func TestTranscripts(t *testing.T) {
 	all := newSeen()
-	for _, noun := range []string{"apply", "clock", "gate", "lease", "level", "maintenance", "member", "partition", "request", "serving", "topology"} {
-		datadriven.Walk(t, "testdata/"+noun, func(t *testing.T, path string) {
-			n := &notebook{state: New(), seen: all}
-			datadriven.RunTest(t, path, n.run)
-		})
-	}
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		if !strings.HasSuffix(path, ".txt") {
+			return // What the fuzzer found.
+		}
+		n := &transcript{state: New(), seen: all}
+		datadriven.RunTest(t, path, n.run)
+	})
 	for _, name := range oneof((&logv1.Command{}).ProtoReflect(), "body") {
 		if !all.bodies[name] {
 			t.Errorf("no transcript shows the command %s accepted", name)
@@ -44,7 +44,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// TestEveryCommandHasAnApplier holds the lists in command.go, and the fingerprint, to the protobuf definition.
+// TestEveryCommandHasAnApplier holds the registrations, and the fingerprint, to the protobuf definition.
 func TestEveryCommandHasAnApplier(t *testing.T) {
 	bodies := (&logv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
 	prints := map[[32]byte]string{}
@@ -53,30 +53,26 @@ func TestEveryCommandHasAnApplier(t *testing.T) {
 		c := &logv1.Command{}
 		c.ProtoReflect().Set(field, c.ProtoReflect().NewField(field))
 		info, ok := describe(c)
-		if !ok || info.name != string(field.Name()) {
-			t.Errorf("describe does not know %s, but %q", field.Name(), info.name)
+		if !ok {
+			t.Errorf("no resource has registered %s", field.Name())
 			continue
 		}
 		if info.since == 0 || info.since > CommandVersion {
 			t.Errorf("%s is of command version %d, and the highest is %d", field.Name(), info.since, CommandVersion)
-		}
-		a := application{State: New(), command: c}
-		if _, r := a.dispatch(); r != nil && r.GetReason() == ReasonNotYetSupported {
-			t.Errorf("dispatch does not know %s", field.Name())
 		}
 		if info.public {
 			print := fingerprint(c)
 			if other, ok := prints[print]; ok || print == fingerprint(&logv1.Command{}) {
 				t.Errorf("%s has the fingerprint of an empty command, or of %s", field.Name(), other)
 			}
-			prints[print] = info.name
+			prints[print] = string(field.Name())
 		}
 		s := New()
-		if r := s.Accepts(c); (r != nil) != (info.since > 1) {
+		if r := refusedAtAdmission(s, c); (r != nil) != (info.since > 1) {
 			t.Errorf("%s, of a group that knows no member yet: %v", field.Name(), r)
 		}
 		apply(t, s, 0, sync("m1"), announce("m1", CommandVersion))
-		if r := s.Accepts(c); r != nil {
+		if r := refusedAtAdmission(s, c); r != nil {
 			t.Errorf("%s is not accepted: %v", field.Name(), r)
 		}
 	}
@@ -91,16 +87,12 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 	return names
 }
 
-// reasons reads the reasons of refusals out of errors.go, without those that only the node gives, and the two that take too many records for a transcript:
+// reasons reads the reasons of refusals out of the sources, without those that only the node gives, and the two that take too many records for a transcript:
 // TestPartitionsAreBounded and TestMigrationsAreBounded show them.
 func reasons(t *testing.T) []string {
-	file, err := parser.ParseFile(token.NewFileSet(), "errors.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
 	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations}
 	var found []string
-	ast.Inspect(file, func(n ast.Node) bool {
+	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
 		if !ok || !strings.HasPrefix(spec.Names[0].Name, "Reason") {
 			return true
@@ -113,15 +105,18 @@ func reasons(t *testing.T) []string {
 			found = append(found, reason)
 		}
 		return true
-	})
+	}
+	for _, file := range sources(t, token.NewFileSet(), ".") {
+		ast.Inspect(file, collect)
+	}
 	if len(found) < 30 {
-		t.Fatalf("only %d reasons found in errors.go", len(found))
+		t.Fatalf("only %d reasons found", len(found))
 	}
 	return found
 }
 
 // query answers the directives that change nothing.
-func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
+func (n *transcript) query(t *testing.T, d *datadriven.TestData) string {
 	s := n.state.Snapshot()
 	var out strings.Builder
 	switch d.Cmd {
@@ -144,7 +139,7 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 			fmt.Fprintf(&out, "%s: %s\n", r.GetReason(), r.Error())
 			break
 		}
-		sayChanges(&out, Diff(s.CurrentGeneration().GetTopology(), top))
+		formatChanges(&out, Diff(s.CurrentGeneration().GetTopology(), top))
 	case "diff":
 		from, r := s.WholeGeneration(number(t, d, "from", 0))
 		if r != nil {
@@ -154,10 +149,10 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 		if r != nil {
 			return r.GetReason() + ": " + r.Error()
 		}
-		sayChanges(&out, Diff(from.GetTopology(), to.GetTopology()))
+		formatChanges(&out, Diff(from.GetTopology(), to.GetTopology()))
 	case "history":
 		for _, g := range s.Generations(number(t, d, "before", 0), int(number(t, d, "limit", 10))) {
-			fmt.Fprintln(&out, sayGeneration(g))
+			fmt.Fprintln(&out, formatGeneration(g))
 		}
 	case "topology":
 		for _, set := range s.CurrentGeneration().GetTopology().GetSets() {
@@ -170,23 +165,23 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "leases":
 		for _, l := range s.Leases(text(d, "server", ""), d.HasArg("ended")) {
-			fmt.Fprintf(&out, "%s (mid-apply: %t)\n", sayLease(l), s.MidApply(l.GetKey().GetServer()))
+			fmt.Fprintf(&out, "%s (mid-apply: %t)\n", formatLease(l), s.MidApply(l.GetKey().GetServer()))
 		}
 	case "serving":
 		for _, v := range s.AllServing() {
 			in, _ := s.ServingIn(v.GetSet())
 			own, _ := s.Serving(v.GetServer())
-			fmt.Fprintf(&out, "%s (found both ways: %t)\n", sayServing(v), in == v && own == v)
+			fmt.Fprintf(&out, "%s (found both ways: %t)\n", formatServing(v), in == v && own == v)
 		}
 	case "conflicts":
 		for _, v := range s.ServingConflicts(d.CmdArgs[0].Key) {
-			fmt.Fprintln(&out, sayServing(v))
+			fmt.Fprintln(&out, formatServing(v))
 		}
 	case "rollouts":
-		sayRollouts(&out, s)
+		formatRollouts(&out, s)
 	case "levels":
 		for _, c := range s.LevelChanges(text(d, "server", ""), int(number(t, d, "limit", 10))) {
-			fmt.Fprintln(&out, sayLevel(c))
+			fmt.Fprintln(&out, formatLevel(c))
 		}
 	case "policies":
 		for _, set := range s.CurrentGeneration().GetTopology().GetSets() {
@@ -194,14 +189,14 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "accepts-publish":
 		c := &logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: &logv1.PublishTopology{Force: d.HasArg("force"), Topology: draft(t, d)}}}
-		if r := s.Accepts(c); r != nil {
+		if r := refusedAtAdmission(s, c); r != nil {
 			fmt.Fprintf(&out, "%s: %s\n", r.GetReason(), r.Error())
 			break
 		}
 		out.WriteString("accepted\n")
 	case "declared":
 		for _, m := range s.AllMaintenance() {
-			fmt.Fprintln(&out, sayMaintenance(m))
+			fmt.Fprintln(&out, formatMaintenance(m))
 		}
 	case "members":
 		for _, m := range s.Members() {
@@ -209,7 +204,7 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 				m.GetGrpcAddress(), m.GetVersion(), m.GetAdoptedGeneration(), m.GetAnnounced())
 		}
 	case "accepts-nothing":
-		r := s.Accepts(&logv1.Command{})
+		r := refusedAtAdmission(s, &logv1.Command{})
 		n.seen.reasons[r.GetReason()] = true
 		fmt.Fprintf(&out, "%s: %s\n", r.GetReason(), r.Error())
 	default:
@@ -220,10 +215,10 @@ func (n *notebook) query(t *testing.T, d *datadriven.TestData) string {
 	return out.String()
 }
 
-// sayRollouts says what is rolled out, and of each server whether it is its turn.
-func sayRollouts(out *strings.Builder, s *State) {
+// formatRollouts says what is rolled out, and of each server whether it is its turn.
+func formatRollouts(out *strings.Builder, s *State) {
 	for _, r := range s.Rollouts() {
-		fmt.Fprintln(out, sayRollout(r))
+		fmt.Fprintln(out, formatRollout(r))
 		for _, p := range r.GetServers() {
 			generation, waitingFor, ok := s.MayApply(p.GetServer())
 			fmt.Fprintf(out, "  %s has applied %d", p.GetServer(), s.AppliedGeneration(p.GetServer()))
@@ -247,7 +242,7 @@ func sayRollouts(out *strings.Builder, s *State) {
 	}
 }
 
-func sayChanges(out *strings.Builder, changes []*quoratev1.TopologyChange) {
+func formatChanges(out *strings.Builder, changes []*quoratev1.TopologyChange) {
 	for _, c := range changes {
 		fmt.Fprintf(out, "%s: %q → %q\n", c.GetPath(), c.GetBefore(), c.GetAfter())
 	}
@@ -255,3 +250,6 @@ func sayChanges(out *strings.Builder, changes []*quoratev1.TopologyChange) {
 		out.WriteString("no change\n")
 	}
 }
+
+// refusedAtAdmission is why a command can't be proposed, nil if it can.
+func refusedAtAdmission(s *State, c *logv1.Command) *Refusal { return RefusalOf(s.Admit(c).Outcome) }
