@@ -216,6 +216,20 @@ func (s *State) Members() []*logv1.MemberRecord {
 	return all
 }
 
+// DescribeMember adds what the state has of a member to what that reports of itself.
+func (s *State) DescribeMember(m *quoratev1.Member) {
+	if r, ok := s.Member(m.GetId()); ok {
+		m.GrpcAddress, m.HttpAddress, m.OpcuaUrl, m.AdoptedGeneration = r.GetGrpcAddress(), r.GetHttpAddress(), r.GetOpcuaUrl(), r.GetAdoptedGeneration()
+		m.CommandVersion = r.GetCommandVersion()
+		if !m.GetReachable() {
+			m.Version = r.GetVersion()
+		}
+	}
+	if set, server, ok := s.Server(m.GetId()); ok {
+		m.Set, m.Role = set.GetId(), server.GetRole()
+	}
+}
+
 // CheckRemoval refuses to take a member out of Raft's configuration while the state needs it.
 func (s *State) CheckRemoval(id string) *Refusal {
 	set, _, ok := s.Server(id)

@@ -163,7 +163,7 @@ func TestBoltLogSpaceCountsAndIsGivenBack(t *testing.T) {
 		var free atomic.Uint64
 		n := &Node{
 			cfg:     Config{FreeSpace: func() (uint64, error) { return free.Load(), nil }, Limits: Limits{FreeBytes: shrinkBytes}},
-			storage: &Storage{Log: b}, log: &early{}, logger: testLogger(), stopped: make(chan struct{}),
+			storage: &Storage{Log: b}, log: &asyncLog{}, logger: testLogger(), stopped: make(chan struct{}),
 		}
 		defer close(n.stopped)
 		go n.runSpaceGuard()

@@ -18,8 +18,8 @@ type Caller struct {
 	Member string
 	// Hello is what it said in the handshake, nil if it is of a version without one.
 	Hello *peerv1.Hello
-	// conn tells connections apart: none gets the number of an earlier one. 0 is no connection, but this process or a test.
-	conn uint64
+	// Conn tells connections apart: none gets the number of an earlier one. 0 is no connection, but this process or a test.
+	Conn uint64
 }
 
 // AuthType implements grpccredentials.AuthInfo: the peer service finds its caller there.
@@ -43,7 +43,7 @@ func (c callers) ServerHandshake(conn net.Conn) (net.Conn, grpccredentials.AuthI
 	if tracked, ok := conn.(*trackedConn); ok {
 		if known, ok := tracked.Conn.(*memberConn); ok {
 			who := known.caller
-			who.conn = c.last.Add(1)
+			who.Conn = c.last.Add(1)
 			return conn, who, nil
 		}
 	}

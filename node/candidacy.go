@@ -36,7 +36,7 @@ func (c *candidacy) watchStalls() {
 	}
 }
 
-// RequestVote implements raft.Transport. Raft obeys TimeoutNow even where it has no vote, and the others would elect it (patient.asVoter).
+// RequestVote implements raft.Transport. Raft obeys TimeoutNow even where it has no vote, and the others would elect it (raftTransport.asVoter).
 func (c *candidacy) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if !c.hasVote() {
 		return nil

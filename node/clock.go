@@ -6,7 +6,7 @@ import (
 	"quorate/clock"
 )
 
-// Clock gives the readings that a leader stamps on entries (platform.md §2).
+// Clock gives the readings that a leader stamps on entries.
 type Clock interface {
 	// Elapsed is a monotonic reading since some fixed moment: only differences mean anything.
 	Elapsed() time.Duration

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	logv1 "quorate/proto/quorate/log/v1"
+	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/telemetry"
 )
@@ -174,8 +176,15 @@ type Config struct {
 	FreeSpace func() (uint64, error)
 	// Metrics get what this member measures; nobody may scrape them before Open has returned. Nil means that nobody asks.
 	Metrics *telemetry.Metrics
-	Limits  Limits
-	Storage *Storage
+	// Duties are begun at each leadership of this member.
+	Duties []Duty
+	// Peers answers the methods of the peer service that belong to duties. May be nil.
+	Peers peerv1.PeerServiceServer
+	// ProposeGated commits, on the leader, a command that waits for a gate (fsm.WaitsForGates).
+	// Without it the state machine refuses such commands.
+	ProposeGated func(ctx context.Context, cmd *logv1.Command, gate string) (*logv1.Outcome, error)
+	Limits       Limits
+	Storage      *Storage
 }
 
 func (c *Config) normalise() error {
@@ -199,6 +208,9 @@ func (c *Config) normalise() error {
 	setDefault(&c.Timing, LAN)
 	if c.Clock == nil {
 		c.Clock = NewSystemClock()
+	}
+	if c.Peers == nil {
+		c.Peers = peerv1.UnimplementedPeerServiceServer{}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

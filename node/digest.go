@@ -161,7 +161,7 @@ func (n *Node) diverge(req *peerv1.ReportDivergenceRequest) bool {
 		n.logger.Error("this member's state differs from the majority's: it is out of service", "detail", why)
 		n.machine.events.interrupt()
 		n.background.Go(func() {
-			if n.session.Load() != nil && n.otherVoters() > 0 {
+			if n.leadership.Load() != nil && n.otherVoters() > 0 {
 				if err := n.handOver(n.ctx, ""); err != nil {
 					n.logger.Error("a diverged leader can't hand over", "error", err)
 				}

@@ -8,6 +8,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
+	"quorate/testkit"
 )
 
 // TestDivergedMemberIsTakenOutOfService gives one member another digest, as a bad disk or a bug would, and waits for the comparison.
@@ -56,7 +57,7 @@ func TestDivergedMemberIsTakenOutOfService(t *testing.T) {
 					t.Errorf("%s is called diverged too", n.ID())
 				}
 			}
-			eventually(t, "a healthy leader", func() bool { l := sick.Leader(); return l != "" && l != sick.ID() })
+			testkit.Eventually(t, "a healthy leader", func() bool { l := sick.Leader(); return l != "" && l != sick.ID() })
 		})
 	}
 }

@@ -1,6 +1,9 @@
 package node
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // ErrorKind sorts the failures of this package. A refusal by the state machine is never one of them: it is in the Outcome.
 type ErrorKind int
@@ -76,4 +79,10 @@ type CompactedError struct {
 // Error implements error.
 func (e *CompactedError) Error() string {
 	return fmt.Sprintf("watch: events compacted, list from revision %d", e.Revision)
+}
+
+// IsUnknown says whether an error leaves the fate of a command open.
+func IsUnknown(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Kind == UnknownOutcome
 }

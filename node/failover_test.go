@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 func maintenanceCommand(request string, active bool) *logv1.Command {
@@ -98,7 +99,7 @@ func TestPlannedChangesLoseNothing(t *testing.T) {
 	}
 	progress := func() {
 		target := writes.Load() + 20
-		eventually(t, "writes go on", func() bool { return writes.Load() >= target || t.Failed() })
+		testkit.Eventually(t, "writes go on", func() bool { return writes.Load() >= target || t.Failed() })
 	}
 	for _, to := range []string{"m2", "m3", "m1", "m3", "m2"} {
 		if _, err := front.TransferLeadership(t.Context(), to); err != nil {
@@ -155,7 +156,7 @@ func TestPlannedHandOver(t *testing.T) {
 func TestChangeOfLeaderKeepsContact(t *testing.T) {
 	g := startGroup(t, 3, nil)
 	g.ready()
-	eventually(t, "all are in contact", func() bool {
+	testkit.Eventually(t, "all are in contact", func() bool {
 		for _, n := range g.nodes {
 			if n.QuorumContact() > time.Second {
 				return false
@@ -361,18 +362,18 @@ func TestPatienceEnds(t *testing.T) {
 		since := func() time.Duration { return time.Since(began) }
 		const long = time.Minute
 		var over, handing, others atomic.Bool
-		for name, end := range map[string]func(p *patient){
-			"it is heard":         func(p *patient) { p.beat("m2") },
-			"it no longer leads":  func(*patient) { over.Store(true) },
-			"a hand-over waits":   func(*patient) { handing.Store(true) },
-			"one of others waits": func(*patient) { others.Store(true) },
+		for name, end := range map[string]func(p *raftTransport){
+			"it is heard":         func(p *raftTransport) { p.beat("m2") },
+			"it no longer leads":  func(*raftTransport) { over.Store(true) },
+			"a hand-over waits":   func(*raftTransport) { handing.Store(true) },
+			"one of others waits": func(*raftTransport) { others.Store(true) },
 			"another one's beats": nil,
 		} {
 			over.Store(false)
 			handing.Store(false)
 			others.Store(false)
-			p := &patient{
-				Transport: silent{}, hearts: &hearts{elapsed: since},
+			p := &raftTransport{
+				Transport: silent{}, heartbeats: &heartbeats{elapsed: since},
 				leads:   func(uint64, raft.ServerID) bool { return !over.Load() && since() < 2*long },
 				handing: func(id raft.ServerID) bool { return handing.Load() && id == "m2" || others.Load() && id != "m2" },
 			}
@@ -394,7 +395,7 @@ func TestPatienceEnds(t *testing.T) {
 			if end != nil && !others.Load() {
 				want = long
 			}
-			if took := <-ended; took < want || took > want+2*patiencePoll {
+			if took := <-ended; took < want || took > want+2*holdPoll {
 				t.Errorf("%s: after %v, want %v", name, took, want)
 			}
 		}

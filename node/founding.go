@@ -186,7 +186,7 @@ func (n *Node) setGroupID(ctx context.Context) {
 	}
 	id := n.identity.get().GetGroup()
 	cmd := &logv1.Command{Body: &logv1.Command_SetGroupId{SetGroupId: &logv1.SetGroupID{Id: cmp.Or(id, NewGroupID()), AtFounding: id != ""}}}
-	if state.Accepts(cmd) == nil {
+	if state.Admit(cmd).Verdict == fsm.Accepted {
 		n.own(ctx, cmd)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // frozenRelease has data directories that a release wrote (testdata/README.md), with the addresses of frozenMembers in them.
@@ -117,12 +118,12 @@ func TestFrozenDataRunAsAGroup(t *testing.T) {
 			}
 			defer g.restart(m.ID).Shutdown(cancelled())
 		}
-		eventually(t, "a write", func() bool {
+		testkit.Eventually(t, "a write", func() bool {
 			_, err := g.leader().Propose(t.Context(), maintenanceCommand("after-the-upgrade", true))
 			return err == nil
 		})
 		for id, n := range g.nodes {
-			eventually(t, id+" has the write", func() bool { m, _ := n.Local().State.Maintenance("m1"); return m.GetActive() })
+			testkit.Eventually(t, id+" has the write", func() bool { m, _ := n.Local().State.Maintenance("m1"); return m.GetActive() })
 			got := n.Local().State
 			if got.CurrentGeneration() == nil || !proto.Equal(got.CurrentGeneration(), want.CurrentGeneration()) {
 				t.Errorf("%s: topology %v", id, got.CurrentGeneration())

@@ -68,7 +68,7 @@ func (n *Node) successor(to string, attempt int) (*raft.Server, error) {
 		switch {
 		case !ok || s.Suffrage != raft.Voter:
 			return nil, &Error{Op: op, Kind: NotVoter, Err: fmt.Errorf("%s", to)}
-		case to != n.cfg.ID && !n.hearts.heard(s.ID, recently):
+		case to != n.cfg.ID && !n.heartbeats.heard(s.ID, recently):
 			return nil, &Error{Op: op, Kind: NotReady, Err: fmt.Errorf("%s does not answer", to)}
 		}
 		return &s, nil
@@ -78,7 +78,7 @@ func (n *Node) successor(to string, attempt int) (*raft.Server, error) {
 	for _, s := range n.servers() {
 		switch {
 		case s.Suffrage != raft.Voter || string(s.ID) == n.cfg.ID:
-		case n.hearts.heard(s.ID, recently):
+		case n.heartbeats.heard(s.ID, recently):
 			answering = append(answering, s)
 		default:
 			silent++

@@ -189,7 +189,7 @@ func readWithin[T any](ctx context.Context, conn net.Conn, read func(io.Reader) 
 	return read(conn)
 }
 
-// lacksHandshake says whether a member is of a version without the handshake: such a one answers a lifeline with another byte. That a connection broke doesn't tell.
+// lacksHandshake says whether a member is of a version without the handshake: such a one answers a liveness connection with another byte. That a connection broke doesn't tell.
 func (t *NetTransport) lacksHandshake(ctx context.Context, id, target string) bool {
 	conn, err := t.connect(ctx, id, target, streamLife)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"quorate/fsm"
 	"quorate/pki"
 	peerv1 "quorate/proto/quorate/peer/v1"
+	"quorate/testkit"
 )
 
 // pretender says a fixed Hello, and takes no notice of the answer.
@@ -72,11 +73,11 @@ func TestOnlyTodaysMembersSpeak(t *testing.T) {
 	if err := askRaft(open); err != nil {
 		t.Fatalf("as a member: %v", err)
 	}
-	eventually(t, "m3 is removed", func() bool {
+	testkit.Eventually(t, "m3 is removed", func() bool {
 		_ = n.Remove(t.Context(), "m3")
 		return n.removedAt("m3") != 0 && g.nodes["m2"].removedAt("m3") != 0
 	})
-	eventually(t, "m3 ends", func() bool { return errors.Is(g.nodes["m3"].Ready(), ErrRemoved) })
+	testkit.Eventually(t, "m3 ends", func() bool { return errors.Is(g.nodes["m3"].Ready(), ErrRemoved) })
 	for name, c := range map[string]struct {
 		tr   *NetTransport
 		says string
@@ -108,7 +109,7 @@ func TestForwardedChangeNamesItsMember(t *testing.T) {
 	g := startSecuredGroup(t)
 	cmd := publishCommand("r1", 0)
 	cmd.Actor.Via = "somebody-else"
-	eventually(t, "the change is forwarded", func() bool {
+	testkit.Eventually(t, "the change is forwarded", func() bool {
 		follower := g.follower()
 		peer, err := follower.leaderPeer("propose")
 		if err != nil {
@@ -148,9 +149,9 @@ func TestCopyAtAnotherAddress(t *testing.T) {
 		t.Errorf("the copy sees %v", members)
 	}
 	move := func() error { return g.nodes["m1"].AddLearner(t.Context(), "m3", tr.Advertised()) }
-	eventually(t, "it is refused", func() bool { return strings.Contains(fmt.Sprint(move()), "m3 still runs") })
+	testkit.Eventually(t, "it is refused", func() bool { return strings.Contains(fmt.Sprint(move()), "m3 still runs") })
 	stop(t, original)
-	eventually(t, "it is a voter at its address", func() bool {
+	testkit.Eventually(t, "it is a voter at its address", func() bool {
 		_ = move()
 		m, _ := twin.Local().State.Member("m3")
 		return twin.Ready() == nil && m.GetVoter() && m.GetRaftAddress() == tr.Advertised()
@@ -173,7 +174,7 @@ func TestHeldBackGroupGetsItsIDLater(t *testing.T) {
 	g.configs["m3"].Announce.CommandVersion = fsm.GroupVersion
 	g.restart("m3")
 	for _, n := range g.nodes {
-		eventually(t, "the id is in the data directory", func() bool {
+		testkit.Eventually(t, "the id is in the data directory", func() bool {
 			saved := n.identity.get()
 			return saved.GetUpgraded() && saved.GetGroup() == g.nodes["m1"].Local().State.GroupID()
 		})
@@ -217,7 +218,7 @@ func TestIdentityIsChecked(t *testing.T) {
 
 // TestVersionWithoutHandshake calls a port that answers as such a version does, and one whose connections merely break.
 func TestVersionWithoutHandshake(t *testing.T) {
-	for lifeline, older := range map[byte]bool{streamLife: true, streamHello: false} {
+	for answer, older := range map[byte]bool{streamLife: true, streamHello: false} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -226,13 +227,13 @@ func TestVersionWithoutHandshake(t *testing.T) {
 		serving.Go(func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				if kind, _ := readByte(conn); kind == streamLife {
-					conn.Write([]byte{lifeline})
+					conn.Write([]byte{answer})
 				}
 				conn.Close()
 			}
 		})
 		if hello, err := listen(t, nil).Handshake(t.Context(), "m2", l.Addr().String()); hello != nil || (err == nil) != older {
-			t.Errorf("a lifeline that says %c: %v, %v", lifeline, hello, err)
+			t.Errorf("a liveness connection that says %c: %v, %v", answer, hello, err)
 		}
 		l.Close()
 		serving.Wait()

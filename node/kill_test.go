@@ -15,6 +15,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // memberEnv makes the test binary one member, and nothing else: its value is ID DIRECTORY ID=ADDRESS…
@@ -113,7 +114,7 @@ func TestKilledLeader(t *testing.T) {
 		processes[id] = child(t, id, filepath.Join(dir, id), members)
 	}
 	allReady := func() {
-		eventually(t, "three members", func() bool {
+		testkit.Eventually(t, "three members", func() bool {
 			all, err := front.Members(t.Context())
 			if err != nil || front.Ready() != nil || len(all) != 3 {
 				return false

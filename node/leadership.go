@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,16 +12,71 @@ import (
 
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
-const (
-	// tickInterval is how often the leader moves cluster time on while something waits for it and no command flows (platform.md §2).
-	tickInterval = time.Second
-	// dutyPause is the least time between two looks at what a busy state machine waits for.
-	dutyPause = 50 * time.Millisecond
-	// dutyTimeout bounds one command of the leader's own.
-	dutyTimeout = 5 * time.Second
-)
+// Leadership is one term of this member as the leader, from the moment at which its OpenTerm was
+// applied here. What a duty knows under one leadership says nothing under the next.
+type Leadership struct {
+	n    *Node
+	term uint64
+	// base is cluster time as it stood when the term was opened, and start the clock's reading then.
+	base, start time.Duration
+	ctx         context.Context
+	// published is closed once proposals and reads find this leadership.
+	published chan struct{}
+}
+
+// Term returns the Raft term.
+func (l *Leadership) Term() uint64 { return l.term }
+
+// Context ends with the leadership.
+func (l *Leadership) Context() context.Context { return l.ctx }
+
+// Opened returns the reading of Config.Clock at which the term was opened: whatever an earlier
+// leader granted began before.
+func (l *Leadership) Opened() time.Duration { return l.start }
+
+// now is the leader's reading of cluster time.
+func (l *Leadership) now() time.Duration { return l.base + l.n.cfg.Clock.Elapsed() - l.start }
+
+// Go runs work in the background once the leadership is in force. The work has to end with
+// Context; Shutdown waits for it.
+func (l *Leadership) Go(work func()) {
+	l.n.background.Go(func() {
+		<-l.published
+		work()
+	})
+}
+
+// State returns the newest applied state, and a channel that is closed when there is a newer one.
+func (l *Leadership) State() (*fsm.State, <-chan struct{}) {
+	a := l.n.machine.latest.Load()
+	return a.state, a.next
+}
+
+// Confirm has a majority confirm this very leadership, by questions that are sent after the call
+// began. It returns a revision that covers all that was acknowledged before; State and EventsSince
+// have reached it.
+func (l *Leadership) Confirm(ctx context.Context, op string) (revision uint64, err error) {
+	if revision, err = l.n.reads.join(ctx); err != nil {
+		return 0, err
+	}
+	if l.n.leadership.Load() != l {
+		// It may have been a later leadership of this member that was confirmed.
+		return 0, &Error{Op: op, Kind: NotLeader}
+	}
+	if err := l.n.machine.events.reach(ctx, revision); err != nil {
+		return 0, &Error{Op: op, Kind: Deadline, Err: err}
+	}
+	return revision, nil
+}
+
+// EventsSince visits the events after a revision, and returns the revision up to which that is all.
+// It is not complete, and visits none, where the history does not reach back so far.
+func (l *Leadership) EventsSince(revision uint64, visit func(*quoratev1.Event)) (upTo uint64, complete bool) {
+	return l.n.machine.events.since(revision, visit)
+}
 
 // runLeadership starts and stops the leader's duties as raft tells. It never blocks for long, since raft waits on a full channel.
 func (n *Node) runLeadership() {
@@ -35,8 +90,8 @@ func (n *Node) runLeadership() {
 		select {
 		case leads := <-n.notify:
 			end()
-			n.session.Store(nil)
-			n.led.wake()
+			n.leadership.Store(nil)
+			n.led.Wake()
 			if !leads {
 				last := n.raft.LastContact()
 				n.deposed.Store(&last)
@@ -65,7 +120,7 @@ func (n *Node) runObserver() {
 	for {
 		select {
 		case <-n.observed:
-			n.led.wake()
+			n.led.Wake()
 		case <-n.stopped:
 			return
 		}
@@ -90,24 +145,30 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 		n.logger.Info("term not opened", "term", term, "error", err)
 		return
 	}
-	n.session.Store(s)
+	// Duties begin before anybody can see the leadership, so that whoever asks it finds them.
+	for _, begin := range n.cfg.Duties {
+		begin(s)
+	}
+	n.leadership.Store(s)
+	close(s.published)
 	n.counts.leaderships.Add(1)
 	if ctx.Err() != nil {
-		// Raft told otherwise meanwhile. runLeadership cleared the session before it ended ctx or will find it cleared here.
-		n.session.CompareAndSwap(s, nil)
+		// Raft told otherwise meanwhile. runLeadership cleared the leadership before it ended ctx or will find it cleared here.
+		n.leadership.CompareAndSwap(s, nil)
 		return
 	}
-	n.led.wake()
+	n.led.Wake()
 	n.logger.Info("leading", "term", term, "cluster_time", s.base)
-	n.background.Go(func() { n.keepConfirmed(ctx) })
-	n.background.Go(func() { n.keepServing(s) })
-	n.background.Go(func() { n.keepGates(s) })
-	n.doDuties(ctx, s)
+	var duties sync.WaitGroup
+	for _, keep := range []func(*Leadership){n.keepConfirmed, n.keepMembers, n.keepTime, n.keepDigests} {
+		duties.Go(func() { keep(s) })
+	}
+	duties.Wait()
 }
 
 // openTerm commits the first command of the term: the state machine never sees raft's no-op, and a read index of this term needs an entry that it has
 // seen. The entry's stamp is what the state machine has already, since nobody knows how much time passed between the leaders.
-func (n *Node) openTerm(ctx context.Context, term uint64) (*session, error) {
+func (n *Node) openTerm(ctx context.Context, term uint64) (*Leadership, error) {
 	now := n.machine.latest.Load().state.Now()
 	data, err := proto.Marshal(&logv1.Entry{Clock: uint64(now), Term: term, Commands: []*logv1.Command{{
 		Body: &logv1.Command_OpenTerm{OpenTerm: &logv1.OpenTerm{Term: term, Leader: n.cfg.ID}},
@@ -152,7 +213,7 @@ func (n *Node) openTerm(ctx context.Context, term uint64) (*session, error) {
 	// The state is read before the clock, so that the base is never newer than its moment.
 	base := n.machine.latest.Load().state.Now()
 	start := n.cfg.Clock.Elapsed()
-	return &session{term: term, base: base, start: start, ctx: ctx, servings: newServings(start), gates: newGates(start, n.machine.latest.Load().state)}, nil
+	return &Leadership{n: n, term: term, base: base, start: start, ctx: ctx, published: make(chan struct{})}, nil
 }
 
 // insist tries for as long as raft refuses for a hand-over of a former term that is not over yet: it may be waiting for an answer. One that takes longer waits for a
@@ -176,69 +237,6 @@ func (n *Node) insist(ctx context.Context, try func() error) error {
 	}
 }
 
-// keepConfirmed has the leadership confirmed when no reads do it, so that QuorumContact tells a deposed or paused leader from a real one.
-func (n *Node) keepConfirmed(ctx context.Context) {
-	every := time.NewTicker(n.confirmInterval())
-	defer every.Stop()
-	for {
-		if n.confirmedAge() >= n.confirmInterval()/2 {
-			// An error is no news: the age says it.
-			_, _ = n.reads.join(ctx)
-		}
-		select {
-		case <-every.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// doDuties does what falls due until ctx ends.
-func (n *Node) doDuties(ctx context.Context, s *session) {
-	tick := time.NewTicker(tickInterval)
-	defer tick.Stop()
-	digest := time.NewTicker(n.cfg.Limits.DigestInterval)
-	defer digest.Stop()
-	due := time.NewTimer(0)
-	defer due.Stop()
-	n.setGroupID(ctx)
-	n.syncMembers(ctx)
-	for {
-		var changed <-chan struct{}
-		a := n.machine.latest.Load()
-		wait, waiting := n.untilDue(a.state, s)
-		switch {
-		case !waiting:
-			changed = a.next
-			due.Stop()
-		case wait <= 0:
-			n.own(ctx, &logv1.Command{Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}})
-			due.Reset(dutyPause)
-		default:
-			// A command may bring an earlier deadline; so while one waits, look again after a pause rather than at each batch.
-			due.Reset(min(wait, tickInterval))
-			changed = a.next
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-due.C:
-		case <-changed:
-			if !n.pause(ctx, dutyPause) {
-				return
-			}
-		case <-n.machine.configured:
-			n.syncMembers(ctx)
-		case <-tick.C:
-			n.tick(ctx)
-			n.setGroupID(ctx)
-			n.syncMembers(ctx)
-		case <-digest.C:
-			n.compareDigests(ctx)
-		}
-	}
-}
-
 func (n *Node) pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -248,104 +246,6 @@ func (n *Node) pause(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
-}
-
-// untilDue says how long it takes until a pulse would do something, by the leader's reading of cluster time.
-func (n *Node) untilDue(state *fsm.State, s *session) (time.Duration, bool) {
-	deadline, ok := state.NextDeadline()
-	if !ok {
-		return 0, false
-	}
-	return deadline - s.now(n.cfg.Clock), true
-}
-
-// tick moves cluster time on if something waits for it and nothing else did within the last interval.
-func (n *Node) tick(ctx context.Context) {
-	if _, ok := n.machine.latest.Load().state.NextDeadline(); !ok {
-		return
-	}
-	if n.cfg.Clock.Elapsed()-time.Duration(n.dispatched.Load()) < tickInterval-dutyPause {
-		return
-	}
-	n.own(ctx, tickCommand())
-}
-
-func tickCommand() *logv1.Command {
-	return &logv1.Command{Body: &logv1.Command_Tick{Tick: &logv1.Tick{}}}
-}
-
-// own commits a command of the group's own. These are idempotent and come again, so that a failure is only logged.
-func (n *Node) own(ctx context.Context, cmd *logv1.Command) bool {
-	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
-	defer cancel()
-	outcome, err := n.proposeHere(ctx, cmd)
-	if err == nil {
-		if r := fsm.RefusalOf(outcome); r != nil {
-			err = r
-		}
-	}
-	if err != nil && ctx.Err() == nil {
-		n.logger.Warn("duty not done", "command", fmt.Sprintf("%T", cmd.GetBody()), "error", err)
-	}
-	return err == nil
-}
-
-// syncMembers makes the replicated member list equal to raft's configuration.
-func (n *Node) syncMembers(ctx context.Context) {
-	n.syncing <- struct{}{}
-	defer func() { <-n.syncing }()
-	state := n.machine.latest.Load().state
-	want := &logv1.SyncMembers{}
-	equal := true
-	for _, s := range n.servers() {
-		m := &logv1.SyncMembers_Member{Id: string(s.ID), RaftAddress: string(s.Address), Voter: s.Suffrage == raft.Voter}
-		want.Members = append(want.Members, m)
-		have, ok := state.Member(m.Id)
-		equal = equal && ok && have.GetRaftAddress() == m.RaftAddress && have.GetVoter() == m.Voter
-	}
-	n.retainPeers()
-	if equal && len(slices.DeleteFunc(state.Members(), fsm.Departed)) == len(want.Members) {
-		return
-	}
-	n.own(ctx, &logv1.Command{Body: &logv1.Command_SyncMembers{SyncMembers: want}})
-}
-
-// runAnnounce keeps what is recorded of this member equal to what it says of itself.
-func (n *Node) runAnnounce() {
-	if n.cfg.Announce == nil {
-		return
-	}
-	say := proto.CloneOf(n.cfg.Announce)
-	say.Id = n.cfg.ID
-	for {
-		a := n.machine.latest.Load()
-		if have, ok := a.state.Member(n.cfg.ID); ok && !announced(have, say) {
-			ctx, cancel := context.WithTimeout(n.ctx, dutyTimeout)
-			_, err := n.Propose(ctx, &logv1.Command{Body: &logv1.Command_AnnounceMember{AnnounceMember: say}})
-			cancel()
-			if err != nil {
-				n.logger.Info("not announced yet", "error", err)
-			}
-			if !n.pause(n.ctx, dutyPause) {
-				return
-			}
-			continue
-		}
-		select {
-		case <-a.next:
-			// Whatever is recorded is looked at rarely while commands flow.
-			if !n.pause(n.ctx, dutyPause) {
-				return
-			}
-		case <-n.ctx.Done():
-			return
-		}
-	}
-}
-
-func announced(have *logv1.MemberRecord, say *logv1.AnnounceMember) bool {
-	return have.GetAnnounced() && have.GetGrpcAddress() == say.GrpcAddress && have.GetHttpAddress() == say.HttpAddress &&
-		have.GetOpcuaUrl() == say.OpcuaUrl && have.GetVersion() == say.Version && have.GetCommandVersion() == say.CommandVersion
 }
 
 // voters are the members that have a vote in raft's latest configuration.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func kindOf(err error) ErrorKind {
@@ -95,7 +97,7 @@ func TestEntryIsWhatTheGeneratedCodeWouldWrite(t *testing.T) {
 	}
 	n := &Node{cfg: Config{Clock: stillClock(7 * time.Second)}, machine: newMachine(Limits{}.withDefaults(), nil)}
 	got := &logv1.Entry{}
-	if err := proto.Unmarshal(n.entry(&session{term: 3, base: time.Minute, start: 5 * time.Second}, []*proposal{{data: data}, {data: data}}), got); err != nil {
+	if err := proto.Unmarshal(n.entry(&Leadership{n: n, term: 3, base: time.Minute, start: 5 * time.Second}, []*proposal{{data: data}, {data: data}}), got); err != nil {
 		t.Fatal(err)
 	}
 	want := &logv1.Entry{Clock: uint64(62 * time.Second), Term: 3, Commands: []*logv1.Command{cmd, cmd}}
@@ -290,7 +292,7 @@ func TestReadsAreBounded(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "two reads wait", func() bool {
+	testkit.Eventually(t, "two reads wait", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.open != nil && r.open.waiting == 2
@@ -398,5 +400,19 @@ func TestProposeRefusesBadCommands(t *testing.T) {
 	o, err := n.Propose(t.Context(), &logv1.Command{RequestId: "r", Body: &logv1.Command_EndLease{EndLease: &logv1.EndLease{Server: "nobody"}}})
 	if err != nil || fsm.RefusalOf(o) == nil {
 		t.Errorf("a refusal is an outcome: %v, %v", o, err)
+	}
+}
+
+func TestEventsSinceAreAllOrNone(t *testing.T) {
+	h := newHistory(3)
+	for revision := range uint64(5) {
+		h.add(revision+1, []*quoratev1.Event{{Revision: revision + 1}})
+	}
+	for after, want := range map[uint64][]uint64{1: nil, 2: {3, 4, 5}, 4: {5}, 5: nil} {
+		var seen []uint64
+		upTo, complete := h.since(after, func(e *quoratev1.Event) { seen = append(seen, e.GetRevision()) })
+		if upTo != 5 || complete != (after >= 2) || !slices.Equal(seen, want) {
+			t.Errorf("after %d: %v up to %d, complete %t", after, seen, upTo, complete)
+		}
 	}
 }

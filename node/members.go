@@ -40,7 +40,6 @@ func (n *Node) askAll(ctx context.Context) []*quoratev1.Member {
 
 // describe returns what is known of a member: what it says itself, over what is recorded.
 func (n *Node) describe(ctx context.Context, s raft.Server) *quoratev1.Member {
-	state := n.machine.latest.Load().state
 	m := &quoratev1.Member{}
 	if string(s.ID) == n.cfg.ID {
 		m = n.self()
@@ -61,16 +60,7 @@ func (n *Node) describe(ctx context.Context, s raft.Server) *quoratev1.Member {
 	if s.Suffrage == raft.Voter {
 		m.Suffrage = quoratev1.Suffrage_SUFFRAGE_VOTER
 	}
-	if r, ok := state.Member(m.Id); ok {
-		m.GrpcAddress, m.HttpAddress, m.OpcuaUrl, m.AdoptedGeneration = r.GetGrpcAddress(), r.GetHttpAddress(), r.GetOpcuaUrl(), r.GetAdoptedGeneration()
-		m.CommandVersion = r.GetCommandVersion()
-		if !m.Reachable {
-			m.Version = r.GetVersion()
-		}
-	}
-	if set, server, ok := state.Server(m.Id); ok {
-		m.Set, m.Role = set.GetId(), server.GetRole()
-	}
+	n.machine.latest.Load().state.DescribeMember(m)
 	return m
 }
 

@@ -63,7 +63,7 @@ func (n *Node) change(ctx context.Context, req *peerv1.ChangeMembershipRequest) 
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Limits.Propose)
 	defer cancel()
 	err = n.untilLed(ctx, op, func() error {
-		if n.session.Load() != nil {
+		if n.leadership.Load() != nil {
 			leader, err = n.changeHere(ctx, req)
 			return err
 		}
@@ -105,19 +105,18 @@ func (n *Node) refuseChange(req *peerv1.ChangeMembershipRequest) error {
 		return nil
 	}
 	if _, ok := n.server(id); !ok {
-		return refusal(logv1.Kind_KIND_NOT_FOUND, fsm.ReasonUnknownMember, "id", fmt.Sprintf("there is no member %q", id), nil)
+		return refusal(logv1.Kind_KIND_NOT_FOUND, fsm.ReasonUnknownMember, "id", fmt.Sprintf("there is no member %q", id))
 	}
 	if req.GetRemove() != "" {
-		if set, _, ok := n.machine.latest.Load().state.Server(id); ok {
-			return refusal(logv1.Kind_KIND_PRECONDITION, fsm.ReasonMemberInTopology, "id",
-				fmt.Sprintf("%s runs a server of set %s: publish a topology without it first", id, set.GetId()), map[string]string{"set": set.GetId()})
+		if r := n.machine.latest.Load().state.CheckRemoval(id); r != nil {
+			return r
 		}
 	}
 	return nil
 }
 
-func refusal(kind logv1.Kind, reason, field, message string, details map[string]string) error {
-	return &fsm.Refusal{Refusal: &logv1.Refusal{Kind: kind, Reason: reason, Field: field, Message: message, Details: details}}
+func refusal(kind logv1.Kind, reason, field, message string) error {
+	return &fsm.Refusal{Refusal: &logv1.Refusal{Kind: kind, Reason: reason, Field: field, Message: message}}
 }
 
 // changeHere changes the configuration on this member, which must lead.
@@ -180,7 +179,7 @@ func (n *Node) makeRoom(ctx context.Context, id, address string, replace bool) e
 	}
 	hello, err := n.callNewcomer(ctx, id, address)
 	if err != nil {
-		return refusal(logv1.Kind_KIND_PRECONDITION, fsm.ReasonMemberUnreachable, "raft_address", err.Error(), nil)
+		return refusal(logv1.Kind_KIND_PRECONDITION, fsm.ReasonMemberUnreachable, "raft_address", err.Error())
 	}
 	former, known := n.server(id)
 	if known && string(former.Address) != address {
@@ -274,7 +273,7 @@ func (n *Node) transfer(ctx context.Context, to string) (string, error) {
 		return "", err
 	}
 	for {
-		changed := n.led.wait()
+		changed := n.led.Wait()
 		if n.raft.State() == raft.Leader && n.raft.CurrentTerm() > term {
 			// The other one got too few votes, and this member was elected again: the caller tries again.
 			return "", &Error{Op: "transfer leadership", Kind: NotLeader, Err: errors.New("it came back")}

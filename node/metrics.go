@@ -28,8 +28,8 @@ var resultNames = [resultCount]string{"accepted", "refused", "failed", "unknown"
 // readKinds are the consistencies of reads, as label values.
 var readKinds = [...]string{"linearizable", "bounded", "local"}
 
-// proposalBounds are the buckets of the latency of proposals, in seconds: a commit takes a millisecond or a few, an election some hundred.
-var proposalBounds = []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}
+// LatencyBounds are the buckets of the latency of what waits for the log, in seconds: a commit takes a millisecond or a few, an election some hundred.
+var LatencyBounds = []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}
 
 // counts are what a member counts of itself.
 type counts struct {
@@ -41,15 +41,12 @@ type counts struct {
 	reads        [len(readKinds)][2]atomic.Uint64
 	watches      atomic.Int64
 	compacted    atomic.Uint64 // watches that lost their place
-	gateGrants   atomic.Uint64 // gate leases that this member granted as leader
-	gateWait     *telemetry.Histogram
 }
 
 func (c *counts) proposed(outcome *logv1.Outcome, err error, took time.Duration) {
 	result := resultAccepted
-	var e *Error
 	switch {
-	case errors.As(err, &e) && e.Kind == UnknownOutcome:
+	case IsUnknown(err):
 		result = resultUnknown
 	case err != nil:
 		result = resultFailed
@@ -91,16 +88,11 @@ type snapshots struct {
 // measure registers what a member counts, and what raft knows.
 func (n *Node) measure(m *telemetry.Metrics) (err error) {
 	n.counts.proposalTime, err = m.Histogram("quorate_proposal_duration_seconds",
-		"Time from a proposal at this member to its answer, whatever that is.", proposalBounds...)
+		"Time from a proposal at this member to its answer, whatever that is.", LatencyBounds...)
 	if err != nil {
 		return err
 	}
-	n.counts.gateWait, err = m.Histogram("quorate_gate_wait_duration_seconds",
-		"Time that a transition of a partition waited at the leader until no gate lease stood against it.", proposalBounds...)
-	if err != nil {
-		return err
-	}
-	return errors.Join(n.measureGroup(m), n.measureUse(m), n.measurePartitions(m))
+	return errors.Join(n.measureGroup(m), n.measureUse(m), n.measureState(m))
 }
 
 // measureGroup registers where this member stands in its group.
@@ -125,9 +117,6 @@ func (n *Node) measureGroup(m *telemetry.Metrics) error {
 		telemetry.Gauge("quorate_ready", "1 while this member can serve, as /readyz says.", func(n from) int { return telemetry.Bit(n.Ready() == nil) }),
 		telemetry.Gauge("quorate_diverged", "1 once this member's state was found to differ from the majority's.", func(n from) int { return telemetry.Bit(n.Diverged()) }),
 		telemetry.Gauge("quorate_storage_tight", "1 while less space is free in the data directory than this member needs to lead.", func(n from) int { return telemetry.Bit(n.tight.Load()) }),
-		telemetry.Gauge("quorate_state_revision", "Revision of the replicated state here.", func(n from) uint64 { return n.machine.latest.Load().state.Revision() }),
-		telemetry.Gauge("quorate_state_generation", "Current generation of the topology here.",
-			func(n from) uint64 { return n.machine.latest.Load().state.CurrentGeneration().GetNumber() }),
 	)
 }
 
@@ -175,25 +164,13 @@ func (n *Node) measureUse(m *telemetry.Metrics) error {
 	)
 }
 
-// measurePartitions registers what there is of partitions and gates.
-func (n *Node) measurePartitions(m *telemetry.Metrics) error {
-	type from = *fsm.State
-	return errors.Join(
-		telemetry.Register(m, func() from { return n.machine.latest.Load().state },
-			telemetry.Gauge("quorate_partitions", "Partitions in the replicated state here.", func(s from) int { all, _ := s.PartitionCount(); return all }),
-			telemetry.Gauge("quorate_partitions_migrating", "Partitions that migrate.", func(s from) int { _, migrating := s.PartitionCount(); return migrating }),
-			telemetry.Gauge("quorate_instances", "Registered instances, which may hold gate leases.", func(s from) int { return s.InstanceCount() }),
-		),
-		telemetry.Register(m, func() *Node { return n },
-			telemetry.Counter("quorate_gate_grants_total", "Gate leases that this member granted as leader.", func(n *Node) uint64 { return n.counts.gateGrants.Load() }),
-			telemetry.Gauge("quorate_gates_closed", "Partitions whose gates are closed by this leader, while a transition of them is under way.", func(n *Node) int {
-				if s := n.session.Load(); s != nil {
-					return len(s.gates.slots)
-				}
-				return 0
-			}),
-		),
-	)
+// measureState registers the gauges of the state's resources.
+func (n *Node) measureState(m *telemetry.Metrics) error {
+	var gauges []telemetry.Metric[*fsm.State]
+	for _, g := range fsm.Gauges() {
+		gauges = append(gauges, telemetry.Gauge(g.Name, g.Help, g.Read))
+	}
+	return telemetry.Register(m, func() *fsm.State { return n.machine.latest.Load().state }, gauges...)
 }
 
 // countMembers reports the members of the configuration by suffrage.

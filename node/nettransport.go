@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxConnections bounds the connections that other members have open to the raft port; maxStrangers those of whoever else.
+	// maxConnections bounds the connections that other members have open to the raft port; maxPendingConnections those of whoever else.
 	maxConnections = 512
 	// handshakeTimeout bounds the time from accepting a connection to the end of its handshake.
 	handshakeTimeout = 5 * time.Second
@@ -65,7 +65,7 @@ type NetTransport struct {
 	tasks     sync.WaitGroup
 	ctx       context.Context
 	cancel    context.CancelFunc
-	strangers strangers
+	pending   pendingConnections
 	slots     chan struct{}
 	// callers counts the connections that the peer service took.
 	callers atomic.Uint64
@@ -154,12 +154,12 @@ func (t *NetTransport) accept() {
 			}
 			continue
 		}
-		stranger := t.strangers.admit(conn)
+		waiting := t.pending.admit(conn)
 		t.tasks.Go(func() {
 			stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 			defer stop()
 			known, kind, err := t.identify(conn)
-			t.strangers.dismiss(stranger)
+			t.pending.dismiss(waiting)
 			if err == nil {
 				err = t.receive(known, kind)
 			}

@@ -5,9 +5,10 @@
 // asks a majority of voters for their current term, after the batch of waiting reads was closed, and then waits for the state machine; raft's own
 // VerifyLeader isn't used, because it credits answers to questions asked earlier. Reads get an immutable State and hold no lock.
 //
-// The leader has duties: to open its term, to keep the replicated member list equal to raft's configuration, to let cluster time go on while
-// something waits for it, to compare the members' digests, and to grant serving leases (RenewServing), moving the right to serve where nobody can hold
-// one any more. They start and stop with leadership, as raft's NotifyCh tells it.
+// The leader has duties (duties.go): to keep the replicated member list equal to raft's
+// configuration, to let cluster time go on while something waits for it, to compare the members'
+// digests, and those that Config.Duties hands in. They start and stop with a Leadership. The package
+// knows no resource of the state by name.
 //
 // DESIGN.md, beside this file, says why things are as they are.
 package node
@@ -47,25 +48,25 @@ type View struct {
 
 // Node is one running member. Its methods may be called from any goroutine.
 type Node struct {
-	cfg      Config
-	logger   *slog.Logger
-	raft     *raft.Raft
-	storage  *Storage
-	log      *early
-	machine  *machine
-	proposer *proposer
-	reads    *reads
-	asksMu   sync.Mutex
-	asks     map[raft.ServerID]int
-	session  atomic.Pointer[session]
+	cfg        Config
+	logger     *slog.Logger
+	raft       *raft.Raft
+	storage    *Storage
+	log        *asyncLog
+	machine    *machine
+	proposer   *proposer
+	reads      *reads
+	asksMu     sync.Mutex
+	asks       map[raft.ServerID]int
+	leadership atomic.Pointer[Leadership]
 	// handing is held while the leadership is handed over, and handed is whose replication may have that wait; nil is nobody's.
 	handing sync.Mutex
 	handed  atomic.Pointer[handed]
-	// hearts are those of the other members.
-	hearts *hearts
-	trips  roundTrips
-	led    notifier
-	opened time.Time
+	// heartbeats are those of the other members.
+	heartbeats *heartbeats
+	trips      roundTrips
+	led        Signal
+	opened     time.Time
 	// confirmed is the latest moment that is certain to have been before a contact with the group.
 	confirmed atomic.Pointer[time.Time]
 	// deposed is what raft gave as its last contact when this member lost its leadership: raft sets it then, though it heard from nobody.
@@ -112,46 +113,6 @@ type Node struct {
 	counts counts
 }
 
-// session is one leadership whose OpenTerm was applied here. Cluster time goes on from its base (platform.md §2).
-type session struct {
-	term uint64
-	// base is cluster time as it stood when the term was opened, and start the clock's reading then.
-	base  time.Duration
-	start time.Duration
-	// ctx ends with the leadership.
-	ctx context.Context
-	// servings are the leases granted under it.
-	servings *servings
-	// gates are the gate leases granted under it.
-	gates *gates
-}
-
-func (s *session) now(c Clock) time.Duration { return s.base + c.Elapsed() - s.start }
-
-// notifier wakes whoever waits for something to change.
-type notifier struct {
-	mu sync.Mutex
-	ch chan struct{}
-}
-
-func (n *notifier) wait() <-chan struct{} {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.ch == nil {
-		n.ch = make(chan struct{})
-	}
-	return n.ch
-}
-
-func (n *notifier) wake() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.ch != nil {
-		close(n.ch)
-		n.ch = nil
-	}
-}
-
 // Open starts a member. It returns once the newest snapshot is restored and before a leader is known: see Ready.
 func Open(cfg Config) (*Node, error) {
 	if err := cfg.normalise(); err != nil {
@@ -185,22 +146,22 @@ func (n *Node) start() error {
 		}
 	}
 	rc := n.raftConfig()
-	logs, stable := &early{LogStore: guardLog(n.storage, n.fail), may: n.mayWriteEarly}, guardStable(n.storage.Stable, n.fail)
+	logs, stable := &asyncLog{LogStore: guardLog(n.storage, n.fail), may: n.mayWriteAsync}, guardStable(n.storage.Stable, n.fail)
 	n.log = logs
 	cached, err := raft.NewLogCache(logCacheEntries, logs)
 	if err != nil {
 		return err
 	}
-	trans := &patient{
+	trans := &raftTransport{
 		Transport: n.cfg.Transport, admit: n.admitRPC,
 		leads: n.leadsIn, handing: n.handingOver, voters: n.voters, requests: n.requests, log: logs, stopped: n.stopped,
-		hearts: &hearts{elapsed: n.cfg.Clock.Elapsed},
+		heartbeats: &heartbeats{elapsed: n.cfg.Clock.Elapsed},
 	}
-	n.hearts = trans.hearts
+	n.heartbeats = trans.heartbeats
 	if n.identity, err = openIdentity(stable, n.cfg.ID, n.address()); err != nil {
 		return err
 	}
-	if err := n.cfg.Transport.Start(peers{n: n}, n.cfg.Timing); err != nil {
+	if err := n.cfg.Transport.Start(peers{PeerServiceServer: n.cfg.Peers, n: n}, n.cfg.Timing); err != nil {
 		return err
 	}
 	candidate := newCandidacy(n, trans)
@@ -222,7 +183,7 @@ func (n *Node) start() error {
 		n.logger.Warn("bootstrap names this member alone, and the group has more: delete it, or this member founds a group of its own when it loses its disk")
 	}
 	for _, run := range []func(){
-		n.runProposer, n.runReads, n.runLeadership, n.runObserver, n.runSuccession, n.runDigests, n.runAnnounce, n.runSpaceGuard,
+		n.runProposer, n.runReads, n.runLeadership, n.runObserver, n.runFastElection, n.runDigests, n.runAnnounce, n.runSpaceGuard,
 		n.runJoin, n.runGreetings, n.runRoundTrips, trans.forward, candidate.watchStalls,
 	} {
 		n.background.Go(run)
@@ -269,7 +230,7 @@ func (n *Node) raftConfig() *raft.Config {
 func (n *Node) ID() string { return n.cfg.ID }
 
 // IsLeader says whether this member leads and has opened its term.
-func (n *Node) IsLeader() bool { return n.session.Load() != nil }
+func (n *Node) IsLeader() bool { return n.leadership.Load() != nil }
 
 // Leader returns the id of the leader as far as this member knows, empty if it knows none.
 func (n *Node) Leader() string {
@@ -295,7 +256,7 @@ func (n *Node) fail(err error) {
 // QuorumContact returns how long ago this member was certainly in contact with the group: 0 on a leader that a majority confirmed just now, the
 // age of the last confirmation on one that can't get any, and the age of the last contact with the leader elsewhere.
 func (n *Node) QuorumContact() time.Duration {
-	if n.session.Load() != nil {
+	if n.leadership.Load() != nil {
 		if age := n.confirmedAge(); age > n.confirmInterval()+n.cfg.Timing.Confirm {
 			return age
 		}
@@ -380,7 +341,7 @@ func (n *Node) usable(op string) error {
 	return nil
 }
 
-// leadsIn is what patient asks.
+// leadsIn is what raftTransport asks.
 func (n *Node) leadsIn(term uint64, id raft.ServerID) bool {
 	select {
 	case <-n.started:

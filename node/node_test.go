@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -116,26 +116,10 @@ func (g *group) restart(id string) *Node {
 	return n
 }
 
-// eventually waits for a condition, looking at it often: nothing tells of raft's inner changes.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(20 * time.Second)
-	defer deadline.Stop()
-	every := time.NewTicker(2 * time.Millisecond)
-	defer every.Stop()
-	for !ok() {
-		select {
-		case <-every.C:
-		case <-deadline.C:
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
-
 func (g *group) leader() *Node {
 	g.t.Helper()
 	var leader *Node
-	eventually(g.t, "a leader", func() bool {
+	testkit.Eventually(g.t, "a leader", func() bool {
 		for _, n := range g.nodes {
 			if n.IsLeader() {
 				leader = n
@@ -163,7 +147,7 @@ func (g *group) follower() *Node {
 func (g *group) ready() {
 	g.t.Helper()
 	for _, n := range g.nodes {
-		eventually(g.t, n.ID()+" ready and announced", func() bool {
+		testkit.Eventually(g.t, n.ID()+" ready and announced", func() bool {
 			m, ok := n.Local().State.Member(n.ID())
 			return ok && m.GetAnnounced() && n.Ready() == nil
 		})

@@ -10,7 +10,8 @@ import (
 
 // peers answers the other members. A question is never passed on to a third member: whoever asked knows better whom to ask next.
 type peers struct {
-	peerv1.UnimplementedPeerServiceServer
+	// PeerServiceServer is Config.Peers: it has the methods that are not defined here.
+	peerv1.PeerServiceServer
 	n *Node
 }
 
@@ -80,7 +81,7 @@ func (p peers) Propose(ctx context.Context, req *peerv1.ProposeRequest) (*peerv1
 	if err := p.fromMember(ctx, "propose"); err != nil {
 		return nil, err
 	}
-	if p.n.session.Load() == nil {
+	if p.n.leadership.Load() == nil {
 		return nil, toPeer(&Error{Op: "propose", Kind: NotLeader})
 	}
 	if req.GetCommand().GetBody() == nil {
@@ -104,7 +105,7 @@ func (p peers) ReadIndex(ctx context.Context, _ *peerv1.ReadIndexRequest) (*peer
 	if err := p.fromMember(ctx, "read"); err != nil {
 		return nil, err
 	}
-	if p.n.session.Load() == nil {
+	if p.n.leadership.Load() == nil {
 		return nil, toPeer(&Error{Op: "read", Kind: NotLeader})
 	}
 	revision, err := p.n.reads.join(ctx)
@@ -153,7 +154,7 @@ func (p peers) ChangeMembership(ctx context.Context, req *peerv1.ChangeMembershi
 	if err := p.fromMember(ctx, "change membership"); err != nil {
 		return nil, err
 	}
-	if p.n.session.Load() == nil {
+	if p.n.leadership.Load() == nil {
 		return nil, toPeer(&Error{Op: "change membership", Kind: NotLeader})
 	}
 	leader, err := p.n.changeHere(ctx, req)
@@ -162,20 +163,4 @@ func (p peers) ChangeMembership(ctx context.Context, req *peerv1.ChangeMembershi
 	}
 	p.n.logger.Info("a forwarded change of membership is done", "change", req.String(), "via", callerOf(ctx).Member)
 	return &peerv1.ChangeMembershipResponse{Leader: leader}, nil
-}
-
-// RenewServing grants a serving lease if this member leads.
-func (p peers) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest) (*peerv1.RenewServingResponse, error) {
-	if err := p.fromMember(ctx, "renew serving"); err != nil {
-		return nil, err
-	}
-	who := callerOf(ctx)
-	if who.Member != "" && who.Member != req.GetMember() {
-		return nil, toPeer(&Error{Op: "renew serving", Kind: Invalid, Err: fmt.Errorf("member: %s asks for %q", who.Member, req.GetMember())})
-	}
-	resp, err := p.n.renewHere(ctx, req, who.conn)
-	if err != nil {
-		return nil, toPeer(err)
-	}
-	return resp, nil
 }

@@ -75,14 +75,14 @@ func (n *Node) savePositions() {
 	})
 }
 
-// checkPosition takes the vote from this member if it has less than a witness knows it to have had.
-func (n *Node) checkPosition(had *logv1.Position, witness string) error {
+// checkPosition takes the vote from this member if it has less than another member knows it to have had.
+func (n *Node) checkPosition(had *logv1.Position, knownBy string) error {
 	has := n.raft.LastIndex()
 	if mutant.Amnesia || n.identity.get().GetBehind() || has >= had.GetIndex() && n.raft.CurrentTerm() >= had.GetTerm() {
 		return nil
 	}
 	n.logger.Error("the data directory is older than what this member has acknowledged: it has no vote until it has caught up",
-		"has", has, "had", had.GetIndex(), "witness", witness)
+		"has", has, "had", had.GetIndex(), "known_by", knownBy)
 	n.admission.Store(nil)
 	err := n.identity.update(func(id *logv1.Identity) { id.Behind = true })
 	if n.raft.State() == raft.Leader {

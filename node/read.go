@@ -87,7 +87,7 @@ func (n *Node) fresh(ctx context.Context, bound time.Duration) error {
 	if bound <= 0 {
 		return &Error{Op: "read", Kind: Invalid, Err: errors.New("max_staleness must be greater than zero")}
 	}
-	if n.session.Load() != nil {
+	if n.leadership.Load() != nil {
 		if n.confirmedAge() <= bound {
 			return nil
 		}
@@ -185,7 +185,7 @@ func (n *Node) runReads() {
 
 // confirmRevision finds the revision that a closed round has to see: on the leader by asking the voters, elsewhere by asking the leader.
 func (n *Node) confirmRevision(ctx context.Context) (uint64, error) {
-	s := n.session.Load()
+	s := n.leadership.Load()
 	if s == nil {
 		peer, err := n.leaderPeer("read")
 		if err != nil {
@@ -198,7 +198,7 @@ func (n *Node) confirmRevision(ctx context.Context) (uint64, error) {
 		}
 		return resp.GetIndex(), nil
 	}
-	// Everything acknowledged before the round closed is at or below this index: the session exists only once the leader has applied its
+	// Everything acknowledged before the round closed is at or below this index: the leadership exists only once the leader has applied its
 	// OpenTerm, and so everything of earlier terms too.
 	commit := n.raft.CommitIndex()
 	if err := n.confirmTerm(ctx, s.term); err != nil {

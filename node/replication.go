@@ -90,7 +90,7 @@ func (s *partSizes) learn(id raft.ServerID, part *raft.AppendEntriesRequest, too
 }
 
 // appendInParts sends a request part by part. Where it ends early, args is cut to what the member has acknowledged, and raft goes on from there.
-func (p *patient) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (p *raftTransport) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := 0
 	// A part that fails is tried once more if it is not all, so that a connection that breaks now and then doesn't have raft read the rest anew.
 	for retry := true; ; {
@@ -123,7 +123,7 @@ func (p *patient) appendInParts(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 // appendPart is one exchange. It holds a failure back while the member is away.
-func (p *patient) appendPart(id raft.ServerID, target raft.ServerAddress, part *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (p *raftTransport) appendPart(id raft.ServerID, target raft.ServerAddress, part *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	before, began := p.beats(id), time.Now()
 	err := p.Transport.AppendEntries(id, target, part, resp)
 	p.sizes.learn(id, part, time.Since(began), err)
@@ -139,7 +139,7 @@ func (p *patient) appendPart(id raft.ServerID, target raft.ServerAddress, part *
 
 // findMatch steps back over the entries that a member has from a deposed leader, with empty requests, and lowers the refusal's LastLog to where raft is to
 // go on. Raft would read a whole request from the log for each step.
-func (p *patient) findMatch(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, refusal *raft.AppendEntriesResponse) {
+func (p *raftTransport) findMatch(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, refusal *raft.AppendEntriesResponse) {
 	if refusal.Term > args.Term || !refusal.NoRetryBackoff || args.PrevLogEntry == 0 {
 		return
 	}
@@ -160,7 +160,7 @@ func (p *patient) findMatch(id raft.ServerID, target raft.ServerAddress, args *r
 // partsPipeline sends requests in parts. Raft gets an answer to each part, and takes from that which entries it acknowledges.
 type partsPipeline struct {
 	raft.AppendPipeline
-	sender *patient
+	sender *raftTransport
 	id     raft.ServerID
 	// answeredAt is when the last answer came: until then the next part had to wait for the line.
 	answeredAt time.Time

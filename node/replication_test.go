@@ -50,7 +50,7 @@ func (f *toFollower) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddre
 }
 
 // leadFollower returns the transport of a leader whose follower m2 has these entries and answers heartbeats.
-func leadFollower(t *testing.T, has []*raft.Log) (*patient, *toFollower) {
+func leadFollower(t *testing.T, has []*raft.Log) (*raftTransport, *toFollower) {
 	t.Helper()
 	_, near := raft.NewInmemTransport("m1")
 	_, far := raft.NewInmemTransport("m2")
@@ -64,8 +64,8 @@ func leadFollower(t *testing.T, has []*raft.Log) (*patient, *toFollower) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { follower.Shutdown().Error() })
-	p := &patient{
-		Transport: f, log: &early{LogStore: raft.NewInmemStore()}, hearts: &hearts{elapsed: NewSystemClock().Elapsed},
+	p := &raftTransport{
+		Transport: f, log: &asyncLog{LogStore: raft.NewInmemStore()}, heartbeats: &heartbeats{elapsed: NewSystemClock().Elapsed},
 		handing: func(raft.ServerID) bool { return false },
 	}
 	p.leads = func(uint64, raft.ServerID) bool { p.beat("m2"); return true }
@@ -199,7 +199,7 @@ func TestRetentionIsBounded(t *testing.T) {
 		"little room": {func(r *retention, _ func(bool)) { r.wrote(mebibyte); r.fit(1 << 19) }, 51},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			log := &early{LogStore: raft.NewInmemStore()}
+			log := &asyncLog{LogStore: raft.NewInmemStore()}
 			log.LogStore.StoreLogs(sealedEntries(1, 100, 1, 1))
 			c.then(&log.retained, log.retained.sendingSnapshot("m2", 10))
 			// The end of a log is cut off whoever needs it.

@@ -19,7 +19,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			}
 		}
 		close(n.stopping)
-		n.led.wake()
+		n.led.Wake()
 		n.drain()
 		n.cancel()
 		close(n.stopped)

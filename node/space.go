@@ -64,7 +64,7 @@ func (n *Node) runSpaceGuard() {
 		if n.tight.Swap(tight) != tight {
 			n.logger.Warn("free space in the data directory", "bytes", bytes, "tight", tight)
 		}
-		if !tight || n.session.Load() == nil || n.otherVoters() == 0 || (!last.IsZero() && time.Since(last) < spaceHandOver) {
+		if !tight || n.leadership.Load() == nil || n.otherVoters() == 0 || (!last.IsZero() && time.Since(last) < spaceHandOver) {
 			continue
 		}
 		last = time.Now()

@@ -5,15 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func bounded(d time.Duration) *quoratev1.ReadOptions {
@@ -194,10 +195,10 @@ func TestLittleSpaceHandsOver(t *testing.T) {
 	g.ready()
 	old := g.leader()
 	close(tight[old.ID()])
-	eventually(t, "another leader", func() bool { l := old.Leader(); return l != "" && l != old.ID() })
+	testkit.Eventually(t, "another leader", func() bool { l := old.Leader(); return l != "" && l != old.ID() })
 	expectKind(t, old.Ready(), StorageFailed)
 	if err := g.nodes[old.Leader()].Ready(); err != nil {
-		eventually(t, "the new leader ready", func() bool { return g.nodes[old.Leader()].Ready() == nil })
+		testkit.Eventually(t, "the new leader ready", func() bool { return g.nodes[old.Leader()].Ready() == nil })
 	}
 }
 
@@ -238,7 +239,7 @@ func TestReadOptions(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "too stale", func() bool {
+	testkit.Eventually(t, "too stale", func() bool {
 		_, err := read(follower, bounded(10*time.Millisecond))
 		return kindOf(err) == Stale
 	})
@@ -282,5 +283,23 @@ func TestLogsShortenedAtTheirEndAreRead(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// unwritable is a stable store whose disk has failed.
+type unwritable struct{ raft.StableStore }
+
+func (unwritable) Set(_, _ []byte) error { return syscall.EIO }
+
+func TestFailedWriteOfTermOrVoteStopsTheMember(t *testing.T) {
+	for name, write := range map[string]func(raft.StableStore) error{
+		"term": func(s raft.StableStore) error { return s.SetUint64([]byte("CurrentTerm"), 7) },
+		"vote": func(s raft.StableStore) error { return s.Set([]byte("LastVoteCand"), []byte("m2")) },
+	} {
+		var fatal error
+		err := write(guardStable(unwritable{}, func(err error) { fatal = err }))
+		if !errors.Is(err, syscall.EIO) || !errors.Is(fatal, syscall.EIO) || kindOf(fatal) != StorageFailed {
+			t.Errorf("%s: raft is told %v, and the member %v", name, err, fatal)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 // tenEntries returns a directory whose log has three members in entry 1 and a partition in each of entries 2 to 10, all of term 2. Spoil sees each before it is stored.
@@ -133,7 +134,7 @@ func TestReplacedDirectoryLeadsAloneAndTheFormerIsKept(t *testing.T) {
 			})
 			noError(t, err)
 			defer n.Shutdown(context.Background())
-			eventually(t, "m1 has opened a term", func() bool { return n.Ready() == nil && n.Local().State.Leader() == "m1" })
+			testkit.Eventually(t, "m1 has opened a term", func() bool { return n.Ready() == nil && n.Local().State.Leader() == "m1" })
 			state := n.Local().State
 			if partitions, _ := state.PartitionCount(); partitions != 9 || state.GroupID() != next.GroupID() || state.Term() <= 2 {
 				t.Errorf("%d partitions in group %s, term %d", partitions, state.GroupID(), state.Term())

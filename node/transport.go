@@ -144,10 +144,10 @@ func fromPeer(ctx context.Context, op string, err error) error {
 	return &Error{Op: op, Kind: UnknownOutcome, Err: err}
 }
 
-// patient is the transport as raft sees it. Raft's replication backs off for up to ten seconds, counted in failures that only a success
-// clears, so that a member which comes back after a minute waits seconds for its first entry although heartbeats reach it at once. Patient
+// raftTransport is the transport as raft sees it. Raft's replication backs off for up to ten seconds, counted in failures that only a success
+// clears, so that a member which comes back after a minute waits seconds for its first entry although heartbeats reach it at once. It
 // holds each failed AppendEntries back until a heartbeat got through or leadership ended: failures then don't add up while a member is away.
-type patient struct {
+type raftTransport struct {
 	Transport
 	// requests are the transport's, and those of this member to its own raft.
 	requests chan raft.RPC
@@ -160,18 +160,18 @@ type patient struct {
 	// voters are the members that have a vote, as far as this one knows.
 	voters func() []raft.ServerID
 	// log has what this member sends before it has written it, and stopped ends every wait for that.
-	log     *early
+	log     *asyncLog
 	stopped <-chan struct{}
-	*hearts
+	*heartbeats
 	sizes partSizes
 }
 
 // Consumer implements raft.Transport.
-func (p *patient) Consumer() <-chan raft.RPC { return p.requests }
+func (p *raftTransport) Consumer() <-chan raft.RPC { return p.requests }
 
 // forward hands the transport's requests to raft until the member stops. Raft acknowledges an entry of a new leader at once if it has it already: so what
 // this member took when it led must be written before.
-func (p *patient) forward() {
+func (p *raftTransport) forward() {
 	for {
 		select {
 		case rpc := <-p.Transport.Consumer():
@@ -212,7 +212,7 @@ func (p *patient) forward() {
 // that makes a group stand still which could go on: a member that was given a vote while this one was away may be the only one that has all that was committed. A vote is to be
 // given without regard to the configuration (Raft thesis §4.1), which is safe since the candidate needs the votes of its own, and a log as long. Raft has no setting for
 // it, and uses the id for this alone: it records the vote under the candidate's address.
-func (p *patient) asVoter(candidate []byte) []byte {
+func (p *raftTransport) asVoter(candidate []byte) []byte {
 	voters := p.voters()
 	if len(voters) == 0 || slices.Contains(voters, raft.ServerID(candidate)) {
 		return candidate
@@ -221,7 +221,7 @@ func (p *patient) asVoter(candidate []byte) []byte {
 }
 
 // AppendEntriesPipeline implements raft.Transport.
-func (p *patient) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+func (p *raftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	pipeline, err := p.Transport.AppendEntriesPipeline(id, target)
 	if err != nil {
 		return nil, err
@@ -231,15 +231,15 @@ func (p *patient) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddr
 }
 
 const (
-	// patiencePoll is how often patient looks whether waiting still makes sense.
-	patiencePoll = 20 * time.Millisecond
+	// holdPoll is how often raftTransport looks whether waiting still makes sense.
+	holdPoll = 20 * time.Millisecond
 	// handingPause is how long it waits where a hand-over does. Raft pauses after each failure, twice as long as after the one before and up to 10 s, in which a member that is
 	// back gets nothing: so there should be few.
 	handingPause = 100 * time.Millisecond
 )
 
 // AppendEntries implements raft.Transport.
-func (p *patient) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (p *raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !isHeartbeat(args) {
 		return p.appendInParts(id, target, args, resp)
 	}
@@ -255,13 +255,13 @@ func (p *patient) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 // awaitHeartbeat waits until a member has answered more heartbeats than before, or waiting makes no sense any more.
-func (p *patient) awaitHeartbeat(id raft.ServerID, term, before uint64) {
-	for waited := time.Duration(0); p.beats(id) == before && p.leads(term, id) && (waited < handingPause || !p.handing(id)); waited += patiencePoll {
-		time.Sleep(patiencePoll)
+func (p *raftTransport) awaitHeartbeat(id raft.ServerID, term, before uint64) {
+	for waited := time.Duration(0); p.beats(id) == before && p.leads(term, id) && (waited < handingPause || !p.handing(id)); waited += holdPoll {
+		time.Sleep(holdPoll)
 	}
 }
 
-func (p *patient) hasStopped() bool {
+func (p *raftTransport) hasStopped() bool {
 	select {
 	case <-p.stopped:
 		return true

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"quorate/pki"
 	peerv1 "quorate/proto/quorate/peer/v1"
+	"quorate/testkit"
 )
 
 // silentPeers answers nothing but the term.
@@ -103,7 +105,7 @@ func dialRaw(t *testing.T, to *NetTransport, say ...byte) net.Conn {
 func TestStrangersKeepNoMemberOut(t *testing.T) {
 	a, b := listen(t, nil), listen(t, nil)
 	oldest := dialRaw(t, a)
-	for range maxStrangers {
+	for range maxPendingConnections {
 		dialRaw(t, a)
 	}
 	if _, err := oldest.Read(make([]byte, 1)); err == nil {
@@ -112,10 +114,10 @@ func TestStrangersKeepNoMemberOut(t *testing.T) {
 	if err := confirm(t, b, a, "m1"); err != nil {
 		t.Error(err)
 	}
-	a.strangers.mu.Lock()
-	defer a.strangers.mu.Unlock()
-	if n := a.strangers.conns.Len(); n > maxStrangers {
-		t.Errorf("%d strangers, at most %d", n, maxStrangers)
+	a.pending.mu.Lock()
+	defer a.pending.mu.Unlock()
+	if n := a.pending.conns.Len(); n > maxPendingConnections {
+		t.Errorf("%d strangers, at most %d", n, maxPendingConnections)
 	}
 }
 
@@ -125,7 +127,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for range maxConnections {
 		conns = append(conns, dialRaw(t, a, streamLife))
 	}
-	eventually(t, "all slots taken", func() bool { return len(a.slots) == maxConnections })
+	testkit.Eventually(t, "all slots taken", func() bool { return len(a.slots) == maxConnections })
 	extra := dialRaw(t, a, streamLife)
 	if _, err := extra.Read(make([]byte, 1)); err == nil {
 		t.Error("one connection too many was served")
@@ -133,7 +135,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	eventually(t, "slots given back", func() bool { return len(a.slots) == 0 })
+	testkit.Eventually(t, "slots given back", func() bool { return len(a.slots) == 0 })
 	if err := confirm(t, listen(t, nil), a, "m1"); err != nil {
 		t.Error(err)
 	}
@@ -249,9 +251,10 @@ func TestOnlyMembersTalk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		conn, err := listen(t, person).dial(ctx, "m1", server.Advertised(), kind)
 		if err == nil {
-			_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+			_ = conn.SetReadDeadline(time.Now().Add(testkit.Patience))
 			var alert *tls.CertificateVerificationError
-			if _, err = conn.Read(make([]byte, 1)); err == nil || errors.As(err, &alert) {
+			// A stream that is served and silent ends by the deadline.
+			if _, err = conn.Read(make([]byte, 1)); err == nil || errors.As(err, &alert) || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("stream %c was opened to a person: %v", kind, err)
 			}
 			_ = conn.Close()

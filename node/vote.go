@@ -39,7 +39,7 @@ func (n *Node) admitLeader(from raft.RPCHeader, term uint64) error {
 }
 
 // SetHeartbeatHandler implements raft.Transport: heartbeats don't come by the Consumer.
-func (p *patient) SetHeartbeatHandler(handle func(raft.RPC)) {
+func (p *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	p.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if err := p.admit(rpc); err != nil {
 			rpc.Respond(nil, err)

@@ -185,17 +185,17 @@ func (g *group) publish(servers ...*quoratev1.RedundantServer) {
 
 // prober is a Prober whose answers the test gives.
 type fakeProber struct {
-	mu      sync.Mutex
-	answer  map[string]func(context.Context) (Sample, error)
-	witness func() error
-	at      map[string][]time.Time // when each peer was sampled
-	open    map[string]int
-	closed  bool
+	mu       sync.Mutex
+	answer   map[string]func(context.Context) (Sample, error)
+	selfTest func() error
+	at       map[string][]time.Time // when each peer was sampled
+	open     map[string]int
+	closed   bool
 }
 
 func newFakeProber() *fakeProber {
 	return &fakeProber{
-		answer: map[string]func(context.Context) (Sample, error){}, witness: func() error { return nil },
+		answer: map[string]func(context.Context) (Sample, error){}, selfTest: func() error { return nil },
 		at: map[string][]time.Time{}, open: map[string]int{},
 	}
 }
@@ -207,10 +207,10 @@ func (p *fakeProber) Open(t Target) Probe {
 	return &fakeProbe{p, t}
 }
 
-func (p *fakeProber) Witness(context.Context, string, string) error {
+func (p *fakeProber) SelfTest(context.Context, string, string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.witness()
+	return p.selfTest()
 }
 
 func (p *fakeProber) Close() { p.set(func() { p.closed = true }) }

@@ -130,13 +130,13 @@ func TestMaintenance(t *testing.T) {
 	})
 }
 
-func TestRestartedMemberRecoversForTheDwellAndUntilTheWitnessIsRead(t *testing.T) {
+func TestRestartedMemberRecoversForTheDwellAndUntilItsSelfTestPasses(t *testing.T) {
 	for _, c := range []struct {
-		name      string
-		witnessAt time.Duration // when the witness node becomes readable
-		recovered time.Duration
+		name       string
+		selfTestAt time.Duration // when the self-test node becomes readable
+		recovered  time.Duration
 	}{
-		{"the witness is read first", 0, time.Minute},
+		{"the self-test is read first", 0, time.Minute},
 		{"the dwell is over first", 70 * time.Second, 70 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -146,8 +146,8 @@ func TestRestartedMemberRecoversForTheDwellAndUntilTheWitnessIsRead(t *testing.T
 				g.apply(&logv1.Command{Body: &logv1.Command_AdoptGeneration{AdoptGeneration: &logv1.AdoptGeneration{Member: "m1", Generation: 1}}})
 				p := newFakeProber()
 				begun := time.Now()
-				p.witness = func() error {
-					if time.Since(begun) < c.witnessAt {
+				p.selfTest = func() error {
+					if time.Since(begun) < c.selfTestAt {
 						return errors.New("not yet")
 					}
 					return nil
@@ -327,8 +327,8 @@ func TestNewRefusesWhatIsWrongByName(t *testing.T) {
 		}
 	}
 	cfg := good
-	cfg.Settings.WitnessNode = "ns=one;i=2258"
+	cfg.Settings.SelfTestNode = "ns=one;i=2258"
 	if _, err := New(cfg); err == nil {
-		t.Error("a witness node that is no NodeId is taken")
+		t.Error("a self-test node that is no NodeId is taken")
 	}
 }

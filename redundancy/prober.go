@@ -70,12 +70,12 @@ func (p *prober) session(ctx context.Context, endpointURL, name string) (*sessio
 	return session.Open(ctx, endpointURL, session.Options{PreferNone: true, Certificate: certificate, Key: key, Name: name})
 }
 
-func (p *prober) Witness(ctx context.Context, endpointURL, node string) error {
+func (p *prober) SelfTest(ctx context.Context, endpointURL, node string) error {
 	nodeID, err := ua.ParseNodeID(node)
 	if err != nil {
-		return fmt.Errorf("witness node %q: %w", node, err)
+		return fmt.Errorf("self-test node %q: %w", node, err)
 	}
-	s, err := p.session(ctx, endpointURL, "quorate witness")
+	s, err := p.session(ctx, endpointURL, "quorate self-test")
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (p *prober) Witness(ctx context.Context, endpointURL, node string) error {
 		return err
 	}
 	if status := values[0].Status; status != ua.StatusOK {
-		return fmt.Errorf("witness node %s: %w", node, status)
+		return fmt.Errorf("self-test node %s: %w", node, status)
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
-
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/fsm"
@@ -46,8 +45,8 @@ type Sample struct {
 type Prober interface {
 	// Open returns the probe of one peer. It connects when it is first asked for a sample.
 	Open(Target) Probe
-	// Witness reads a node once through an endpoint, as any client would.
-	Witness(ctx context.Context, endpointURL, node string) error
+	// SelfTest reads a node once through an endpoint, as any client would.
+	SelfTest(ctx context.Context, endpointURL, node string) error
 	// Close frees what the probes shared, after the last of them was closed.
 	Close()
 }

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// recovery is the way back from a fault (redundancy.md §4): it lasts for the dwell and until the witness node was read once.
+// recovery is the way back from a fault (redundancy.md §4): it lasts for the dwell and until the self-test node was read once.
 // It is off in a member that has never served.
 type recovery struct {
 	dwell   time.Duration
 	version atomic.Uint64 // moves when active does
-	// begun tells the witness that there is a recovery to end.
+	// begun tells the self-test that there is a recovery to end.
 	begun chan struct{}
 
-	mu        sync.Mutex
-	on        bool
-	standing  bool      // the fault has not ended yet
-	since     time.Time // when it ended
-	faults    uint64    // counts faults that ended, so that a read that began before the last one does not count
-	witnessed bool
+	mu       sync.Mutex
+	on       bool
+	standing bool      // the fault has not ended yet
+	since    time.Time // when it ended
+	faults   uint64    // counts faults that ended, so that a read that began before the last one does not count
+	tested   bool
 }
 
 func newRecovery(dwell time.Duration) *recovery {
@@ -41,13 +41,13 @@ func (r *recovery) look(now time.Time) {
 	defer r.mu.Unlock()
 	switch {
 	case r.standing:
-		r.standing, r.since, r.witnessed = false, now, false
+		r.standing, r.since, r.tested = false, now, false
 		r.faults++
 		select {
 		case r.begun <- struct{}{}:
-		default: // The witness has not taken the last word yet.
+		default: // The self-test has not taken the last word yet.
 		}
-	case r.on && r.witnessed && now.Sub(r.since) >= r.dwell:
+	case r.on && r.tested && now.Sub(r.since) >= r.dwell:
 		r.turn(false)
 	}
 }
@@ -65,36 +65,36 @@ func (r *recovery) active() bool {
 	return r.on
 }
 
-// wanted returns the fault whose recovery still needs a witness.
+// wanted returns the fault whose recovery still needs a self-test.
 func (r *recovery) wanted() (fault uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.faults, r.on && !r.standing && !r.witnessed
+	return r.faults, r.on && !r.standing && !r.tested
 }
 
-// witness notes a successful read that began after that fault.
-func (r *recovery) witness(fault uint64) {
+// passed notes a successful read that began after that fault.
+func (r *recovery) passed(fault uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.faults == fault {
-		r.witnessed = true
+		r.tested = true
 	}
 }
 
-// witness reads the witness node through this member's own endpoint, as a client would, whenever a recovery needs it.
-func (m *Manager) witness(ctx context.Context) {
+// selfTest reads the self-test node through this member's own endpoint, as a client would, whenever a recovery needs it.
+func (m *Manager) selfTest(ctx context.Context) {
 	retry := time.NewTicker(m.settings.ProbeInterval)
 	defer retry.Stop()
 	for {
 		if fault, ok := m.recovery.wanted(); ok {
 			reading, cancel := context.WithTimeout(ctx, m.settings.ProbeTimeout)
-			err := m.probes.prober.Witness(reading, m.endpointURL, m.settings.WitnessNode)
+			err := m.probes.prober.SelfTest(reading, m.endpointURL, m.settings.SelfTestNode)
 			cancel()
 			if err == nil {
-				m.recovery.witness(fault)
+				m.recovery.passed(fault)
 				m.wake()
 			} else if ctx.Err() == nil {
-				m.log.Debug("the witness node cannot be read", "node", m.settings.WitnessNode, "endpoint", m.endpointURL, "error", err)
+				m.log.Debug("the self-test node cannot be read", "node", m.settings.SelfTestNode, "endpoint", m.endpointURL, "error", err)
 			}
 		}
 		select {

@@ -45,7 +45,7 @@ const (
 	watchdogInterval = time.Second
 )
 
-// Group is the replicated state, as *node.Node gives it.
+// Group is the replicated state, as *leases.Node gives it.
 type Group interface {
 	// Local returns the member's own state as it is.
 	Local() node.View
@@ -70,7 +70,7 @@ type Config struct {
 	// ApplicationURI is what this member's own OPC UA certificate says. A topology that declares another one for its server is
 	// an inconsistency (redundancy.md §5). Empty means that it is not compared.
 	ApplicationURI string
-	// EndpointURL is where this member's own OPC UA endpoint listens: the witness node is read through it.
+	// EndpointURL is where this member's own OPC UA endpoint listens: the self-test node is read through it.
 	EndpointURL string
 	// Applier puts a generation into effect that this server has to apply. Nil means that there is nothing to do but to say so.
 	Applier  Applier
@@ -90,7 +90,7 @@ type Settings struct {
 	FailedSamples int           // consecutive failed samples that make a peer unreachable: 3
 	GoodSamples   int           // consecutive good samples that make it reachable again: 1
 	RecoverDwell  time.Duration // least time in Recovering: 60 s
-	WitnessNode   string        // NodeId that must be read once to leave Recovering: i=2258, CurrentTime
+	SelfTestNode  string        // NodeId that must be read once to leave Recovering: i=2258, CurrentTime
 }
 
 // Limits of the settings.
@@ -119,8 +119,8 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.RecoverDwell == 0 {
 		s.RecoverDwell = time.Minute
 	}
-	if s.WitnessNode == "" {
-		s.WitnessNode = "i=2258"
+	if s.SelfTestNode == "" {
+		s.SelfTestNode = "i=2258"
 	}
 	switch {
 	case s.ProbeInterval < MinProbeInterval || s.ProbeInterval > MaxProbeInterval:
@@ -134,7 +134,7 @@ func (s Settings) withDefaults() (Settings, error) {
 	case s.RecoverDwell < 0 || s.RecoverDwell > MaxRecoverDwell:
 		return s, fmt.Errorf("redundancy.recoverDwell: %v is not within 0 and %v", s.RecoverDwell, MaxRecoverDwell)
 	}
-	if err := checkNodeID(s.WitnessNode); err != nil {
+	if err := checkNodeID(s.SelfTestNode); err != nil {
 		return s, fmt.Errorf("redundancy.witnessNode: %w", err)
 	}
 	return s, nil
@@ -154,7 +154,7 @@ type Manager struct {
 	// beat is when Run last computed, 0 before; in nanoseconds since start, which is monotonic.
 	elapsed func() time.Duration // monotonic, since New
 	beat    atomic.Int64
-	// poke wakes Run when a probe or the witness has news.
+	// poke wakes Run when a probe or the self-test has news.
 	poke chan struct{}
 	// initialised is set once the state of the group was seen as of now, and not as of some snapshot of long ago.
 	initialised atomic.Bool
@@ -262,7 +262,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}()
 	running.Go(func() { m.watchdog(ctx) })
 	running.Go(func() { m.adopt(ctx) })
-	running.Go(func() { m.witness(ctx) })
+	running.Go(func() { m.selfTest(ctx) })
 	running.Go(func() { m.renew(ctx) })
 	running.Go(func() { m.apply(ctx) })
 	running.Go(func() { m.record(ctx) })

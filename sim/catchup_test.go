@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -39,7 +40,7 @@ func startNarrow(t *testing.T, limits node.Limits, bitsPerSecond int) (w *World,
 }
 
 // catchesUp waits until a member is within a second of the leader, which commits ten entries of that size a second meanwhile.
-func catchesUp(t *testing.T, leader, far *node.Node, size int, limit time.Duration) {
+func catchesUp(t *testing.T, leader, far *leases.Node, size int, limit time.Duration) {
 	t.Helper()
 	var writer sync.WaitGroup
 	defer writer.Wait()

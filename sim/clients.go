@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -27,7 +28,7 @@ func (r *run) watch(l *Log) {
 	}
 }
 
-func (r *run) follow(l *Log, n *node.Node, next uint64) uint64 {
+func (r *run) follow(l *Log, n *leases.Node, next uint64) uint64 {
 	skip := func(err error) uint64 {
 		var c *node.CompactedError
 		if errors.As(err, &c) && c.Revision+1 > next {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 )
@@ -69,7 +70,7 @@ func expectPartition(t *testing.T, w *World, partition string) {
 	}
 }
 
-func expectFatal(t *testing.T, n *node.Node) error {
+func expectFatal(t *testing.T, n *leases.Node) error {
 	t.Helper()
 	select {
 	case err := <-n.Fatal():

@@ -13,6 +13,7 @@ import (
 	"quorate/client"
 	"quorate/clock"
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -29,7 +30,7 @@ const (
 )
 
 // nodeOf is what instances and writers need of a member.
-type nodeOf = *node.Node
+type nodeOf = *leases.Node
 
 // PartitionScenario is one seeded run of migrations and faults under writers.
 type PartitionScenario struct {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
@@ -44,7 +45,7 @@ const (
 
 // host is a node as its manager sees it, through a process that can be stopped for a while.
 type host struct {
-	node   *node.Node
+	node   *leases.Node
 	clock  *Clock
 	mutant Mutant
 
@@ -297,8 +298,8 @@ type prober struct {
 // Open implements redundancy.Prober.
 func (p *prober) Open(t redundancy.Target) redundancy.Probe { return &probe{prober: p, to: t.Server} }
 
-// Witness implements redundancy.Prober.
-func (p *prober) Witness(context.Context, string, string) error { return nil }
+// SelfTest implements redundancy.Prober.
+func (p *prober) SelfTest(context.Context, string, string) error { return nil }
 
 // Close implements redundancy.Prober.
 func (p *prober) Close() {}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -342,14 +343,14 @@ func (r *servingRun) flap(rng *rand.Rand, victim string, length time.Duration) {
 // that a new leader can't confirm before it has waited; so what is looked at comes after all of those have run out.
 func (r *servingRun) settle() {
 	o := r.servers.observer
-	r.pause(node.ServingLeaseTTL)
+	r.pause(leases.ServingLeaseTTL)
 	began := time.Now()
 	missing := ""
 	if !Until(healthyAgain, func() bool {
 		missing = r.missing()
 		return missing == ""
 	}) {
-		o.Report("%v after the last fault: %s", time.Since(began)+node.ServingLeaseTTL, missing)
+		o.Report("%v after the last fault: %s", time.Since(began)+leases.ServingLeaseTTL, missing)
 		return
 	}
 	before := o.Falls()

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	"quorate/redundancy"
@@ -45,7 +46,7 @@ type World struct {
 }
 
 type member struct {
-	node  *node.Node
+	node  *leases.Node
 	disk  *Disk
 	clock *Clock
 }
@@ -98,7 +99,7 @@ func (w *World) Start(id string, clock *Clock) error {
 	if slices.ContainsFunc(w.first, func(b node.BootstrapMember) bool { return b.ID == id }) {
 		cfg.Bootstrap = w.first
 	}
-	n, err := node.Open(cfg)
+	n, err := leases.Open(cfg)
 	if err != nil {
 		return err
 	}
@@ -144,7 +145,7 @@ func (w *World) SetDisk(id string, disk *Disk) {
 func (w *World) Stop(ctx context.Context, id string) error {
 	w.mu.Lock()
 	m := w.members[id]
-	var n *node.Node
+	var n *leases.Node
 	if m != nil {
 		n, m.node = m.node, nil
 	}
@@ -174,7 +175,7 @@ func (w *World) Close() error {
 }
 
 // Node returns a running member, nil if it doesn't run.
-func (w *World) Node(id string) *node.Node {
+func (w *World) Node(id string) *leases.Node {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if m := w.members[id]; m != nil {

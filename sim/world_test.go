@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -38,7 +39,7 @@ func start(t *testing.T, size int, timing node.Timing, limits node.Limits) *Worl
 
 func tick() *logv1.Command { return &logv1.Command{Body: &logv1.Command_Tick{Tick: &logv1.Tick{}}} }
 
-func propose(t *testing.T, n *node.Node, c *logv1.Command) *logv1.Outcome {
+func propose(t *testing.T, n *leases.Node, c *logv1.Command) *logv1.Outcome {
 	t.Helper()
 	o, err := n.Propose(t.Context(), c)
 	if err != nil {

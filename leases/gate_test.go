@@ -1,4 +1,4 @@
-package node
+package leases
 
 import (
 	"context"
@@ -13,14 +13,13 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// gateBook is a book of gate leases with what it needs around it: a leadership of term 3 that began long ago, and a state with one instance and partitions.
-type gateBook struct {
-	*gates
-	t       *testing.T
-	machine *machine
-	session *session
-	clock   *testClock
-	index   uint64
+// gateFixture is a servingFixture of gate leases with what it needs around it: a leadership of term 3 that began long ago, and a state with one instance and partitions.
+type gateFixture struct {
+	*gateLeases
+	*machine
+	clock *testClock
+	// deposed is closed when the leadership is over.
+	deposed <-chan struct{}
 }
 
 type testClock struct{ start time.Time }
@@ -32,35 +31,20 @@ const gateSession = "0123456789abcdef"
 
 var gateHolder = fsm.InstanceSession{ID: "proxy-1", Session: gateSession}
 
-func newGateBook(t *testing.T) *gateBook {
+func newGateFixture(t *testing.T) *gateFixture {
 	clock := &testClock{start: time.Now().Add(-time.Hour)}
-	b := &gateBook{
-		gates: newGates(0, fsm.New()), t: t, clock: clock,
-		machine: newMachine(Limits{}.withDefaults(), func(err error) { t.Error(err) }),
+	b := &gateFixture{
+		gateLeases: newGateLeases(0, fsm.New()), clock: clock,
+		machine: &machine{t: t, state: fsm.New()},
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(cancel)
-	b.session = &session{term: 3, ctx: ctx, gates: b.gates}
+	b.deposed = t.Context().Done()
 	b.apply(&logv1.Command{RequestId: "i", Body: &logv1.Command_RegisterInstance{RegisterInstance: &logv1.RegisterInstance{Id: gateHolder.ID, Session: gateSession}}})
 	b.apply(&logv1.Command{RequestId: "p", Body: &logv1.Command_CreatePartitions{CreatePartitions: &logv1.CreatePartitions{Ids: []string{"p1", "p2"}, Placement: "b1"}}})
 	return b
 }
 
-// apply applies a command as an entry of its own, and publishes the state.
-func (b *gateBook) apply(c *logv1.Command) {
-	b.t.Helper()
-	b.index++
-	outcomes, events, err := b.machine.state.ApplyEntry(b.index, &logv1.Entry{Clock: b.index, Commands: []*logv1.Command{c}})
-	if err != nil || outcomes[0].GetRefusal() != nil {
-		b.t.Fatal(err, outcomes)
-	}
-	b.machine.index = b.index
-	b.machine.publish()
-	b.machine.events.add(b.index, events)
-}
-
 // place gives a partition another owner, in the state alone.
-func (b *gateBook) place(partition, to string) {
+func (b *gateFixture) place(partition, to string) {
 	b.t.Helper()
 	b.apply(&logv1.Command{RequestId: fmt.Sprint(partition, to, b.index), Body: &logv1.Command_SetPlacement{SetPlacement: &logv1.SetPlacement{
 		Partition: partition, Placement: to, GatesClosed: true,
@@ -68,11 +52,11 @@ func (b *gateBook) place(partition, to string) {
 }
 
 // ask asks for a lease, without waiting for news.
-func (b *gateBook) ask(term, grant, revision uint64) *quoratev1.RenewGateResponse {
+func (b *gateFixture) ask(term, grant, revision uint64) *quoratev1.RenewGateResponse {
 	b.t.Helper()
 	req := &quoratev1.RenewGateRequest{Id: gateHolder.ID, Session: gateSession, Term: term, Grant: grant, Revision: revision}
-	replaced := b.hear(gateHolder, req, b.session.term, b.clock.Elapsed())
-	resp, err := b.grant(b.machine, b.clock, gateHolder, req, b.session.term, replaced)
+	replaced := b.hear(gateHolder, req, 3, b.clock.Elapsed())
+	resp, err := b.grant(b.machine, b.clock, gateHolder, req, 3, replaced)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -80,9 +64,9 @@ func (b *gateBook) ask(term, grant, revision uint64) *quoratev1.RenewGateRespons
 }
 
 // closing closes gates aside, and returns a channel with what came of it.
-func (b *gateBook) closing(partition string) <-chan error {
+func (b *gateFixture) closing(partition string) <-chan error {
 	done := make(chan error, 1)
-	go func() { done <- b.close(b.t.Context(), b.session, b.machine, b.clock, partition) }()
+	go func() { done <- b.close(b.t.Context(), b.deposed, b.machine, b.clock, partition) }()
 	return done
 }
 
@@ -99,7 +83,7 @@ func pendingStill(t *testing.T, done <-chan error) {
 // TestGatesWaitForAcknowledgement: a grant that names the closed partition has to be acknowledged, not only made.
 func TestGatesWaitForAcknowledgement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		first := b.ask(0, 0, 0)
 		done := b.closing("p1")
 		pendingStill(t, done)
@@ -128,7 +112,7 @@ func TestGatesWaitForAcknowledgement(t *testing.T) {
 // TestGatesWaitForTheEndOfALease: without a word the lease has to run out, with room for a slow clock.
 func TestGatesWaitForTheEndOfALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		b.ask(0, 0, 0)
 		began := time.Now()
 		time.Sleep(time.Second)
@@ -144,7 +128,7 @@ func TestGatesWaitForTheEndOfALease(t *testing.T) {
 // TestGatesDoNotWaitForALeaseThatWasGivenBack also shows that a question which was on its way when the lease was given back gets none.
 func TestGatesDoNotWaitForALeaseThatWasGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		b.ask(0, 0, 0)
 		late := &quoratev1.RenewGateRequest{Id: gateHolder.ID, Session: gateSession}
 		replaced := b.hear(gateHolder, late, 3, b.clock.Elapsed())
@@ -165,14 +149,14 @@ func TestGatesDoNotWaitForALeaseThatWasGivenBack(t *testing.T) {
 // TestGatesEndWithTheLeadership: what waits is told to ask the next leader, and what waits for a caller who has left changes nothing.
 func TestGatesEndWithTheLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		ctx, cancel := context.WithCancel(context.Background())
-		b.session.ctx = ctx
+		b.deposed = ctx.Done()
 		b.ask(0, 0, 0)
 		done := b.closing("p1")
 		left, leave := context.WithCancel(t.Context())
 		gone := make(chan error, 1)
-		go func() { gone <- b.close(left, b.session, b.machine, b.clock, "p2") }()
+		go func() { gone <- b.close(left, b.deposed, b.machine, b.clock, "p2") }()
 		synctest.Wait()
 		leave()
 		if err := <-gone; err == nil || !strings.Contains(err.Error(), "deadline") {
@@ -191,9 +175,9 @@ func TestGatesEndWithTheLeadership(t *testing.T) {
 // TestClosedGatesAreBounded closes as many as may be closed at a time.
 func TestClosedGatesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		for i := range maxClosedGates {
-			if err := b.close(t.Context(), b.session, b.machine, b.clock, fmt.Sprint("q", i)); err != nil {
+			if err := b.close(t.Context(), b.deposed, b.machine, b.clock, fmt.Sprint("q", i)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -209,14 +193,13 @@ func TestClosedGatesAreBounded(t *testing.T) {
 	})
 }
 
-// TestGateViewIsForgottenWhereTheHistoryEnds lets more change than an answer can tell, and than the history keeps.
+// TestGateViewIsForgottenWhereTheHistoryEnds lets more change than the history keeps.
 func TestGateViewIsForgottenWhereTheHistoryEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		first := b.ask(0, 0, 0)
-		for i := range len(b.machine.events.ring) + 1 {
-			b.place("p1", []string{"b2", "b1"}[i%2])
-		}
+		b.place("p1", "b2")
+		b.dropped = b.index
 		if next := b.ask(3, first.GetGrant(), first.GetRevision()); !next.GetReset_() || next.GetRevision() != b.index {
 			t.Errorf("the view of revision %d is kept: %v", first.GetRevision(), next)
 		}
@@ -229,12 +212,12 @@ func TestGateViewIsForgottenWhereTheHistoryEnds(t *testing.T) {
 // TestGateQuestionsWaitForNews: an answer comes at once when there is something to learn, and otherwise after a quarter of the TTL.
 func TestGateQuestionsWaitForNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		wait := func(grant uint64) time.Duration {
 			began := time.Now()
 			req := &quoratev1.RenewGateRequest{Id: gateHolder.ID, Session: gateSession, Term: 3, Grant: grant}
 			replaced := b.hear(gateHolder, req, 3, b.clock.Elapsed())
-			if !b.awaitNews(t.Context(), gateHolder, req, b.session, fsm.DefaultGateTTL/4, replaced) {
+			if !b.awaitNews(t.Context(), b.deposed, gateHolder, req, 3, fsm.DefaultGateTTL/4, replaced) {
 				t.Fatal("not to be answered")
 			}
 			return time.Since(began)
@@ -256,13 +239,13 @@ func TestGateQuestionsWaitForNews(t *testing.T) {
 // TestDrainedNeedsEverybody: the leader gives its word only once every registered session has reported the very cutover.
 func TestDrainedNeedsEverybody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newGateBook(t)
+		b := newGateFixture(t)
 		b.apply(&logv1.Command{RequestId: "b", Body: &logv1.Command_BeginMigration{BeginMigration: &logv1.BeginMigration{Partition: "p1", To: "b2", EarlyCompletion: true, GatesClosed: true}}})
 		b.apply(&logv1.Command{RequestId: "c", Body: &logv1.Command_CutoverMigration{CutoverMigration: &logv1.CutoverMigration{Partition: "p1", GatesClosed: true}}})
 		report := func(epoch uint64) {
 			b.hear(gateHolder, &quoratev1.RenewGateRequest{Drained: []*quoratev1.PartitionEpoch{{Partition: "p1", Epoch: epoch}}}, 3, b.clock.Elapsed())
 		}
-		state := func() *fsm.State { return b.machine.latest.Load().state }
+		state := func() *fsm.State { return b.state }
 		if b.drained(state(), "p1") {
 			t.Error("nobody has reported")
 		}

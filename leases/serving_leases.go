@@ -1,4 +1,4 @@
-package node
+package leases
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -21,9 +22,9 @@ const (
 	servingReturn = 12 * time.Second
 )
 
-// servings is what a leader knows of serving leases: those that it granted under one leadership, and what the members said meanwhile. Readings are
+// servingLeases is what a leader knows of serving leases: those that it granted under one leadership, and what the members said meanwhile. Readings are
 // of Clock.Elapsed.
-type servings struct {
+type servingLeases struct {
 	// opened is when the leadership was: an earlier leader's leases began before.
 	opened time.Duration
 
@@ -40,7 +41,7 @@ type servings struct {
 	// begun takes moves to whoever commits them.
 	begun chan *move
 	// news wakes the questions that wait when a server gave its lease up.
-	news notifier
+	news node.Signal
 }
 
 // granted is a server's newest healthy lease.
@@ -86,15 +87,15 @@ type verdict struct {
 	lapse time.Duration
 }
 
-func newServings(opened time.Duration) *servings {
-	return &servings{
+func newServingLeases(opened time.Duration) *servingLeases {
+	return &servingLeases{
 		opened: opened, grants: map[string]granted{}, barred: map[string]int{}, moves: map[string]*move{}, said: map[string]said{},
 		asking: map[string]chan struct{}{}, begun: make(chan *move),
 	}
 }
 
 // enter admits a member's question in place of its last one, if that still waits.
-func (b *servings) enter(member string) (replaced <-chan struct{}, leave func()) {
+func (b *servingLeases) enter(member string) (replaced <-chan struct{}, leave func()) {
 	mine := make(chan struct{})
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +113,7 @@ func (b *servings) enter(member string) (replaced <-chan struct{}, leave func())
 }
 
 // hear notes what a question says.
-func (b *servings) hear(ctx context.Context, req *peerv1.RenewServingRequest, conn uint64, now time.Duration) {
+func (b *servingLeases) hear(ctx context.Context, req *peerv1.RenewServingRequest, conn uint64, now time.Duration) {
 	s := said{at: now, since: now, wants: req.GetWantsHealthy(), fit: req.GetFit(), unreachable: make(map[string]time.Duration, len(req.GetUnreachable()))}
 	for _, u := range req.GetUnreachable() {
 		s.unreachable[u.GetServer()] = max(u.GetAge().AsDuration(), 0)
@@ -132,26 +133,27 @@ func (b *servings) hear(ctx context.Context, req *peerv1.RenewServingRequest, co
 	if g, ok := b.grants[req.GetMember()]; ok && !req.GetHoldsHealthy() && g.conn == conn {
 		g.given = true
 		b.grants[req.GetMember()] = g
-		b.news.wake()
+		b.news.Wake()
 	}
 }
 
 // decide says what the question gets at this moment.
-func (b *servings) decide(m *machine, clock Clock, req *peerv1.RenewServingRequest, conn uint64) verdict {
+func (b *servingLeases) decide(m source, clock node.Clock, req *peerv1.RenewServingRequest, conn uint64) verdict {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// The state is read under the lock: it must not be older than the bars.
-	a, now := m.latest.Load(), clock.Elapsed()
-	me, generation := req.GetMember(), a.state.CurrentGeneration().GetNumber()
+	state, changed := m.State()
+	now := clock.Elapsed()
+	me, generation := req.GetMember(), state.CurrentGeneration().GetNumber()
 	resp := &peerv1.RenewServingResponse{Generation: generation}
 	v := verdict{resp: resp}
-	if !samePlace(a.state, me, req.GetGeneration()) {
+	if !samePlace(state, me, req.GetGeneration()) {
 		resp.StepDown = true
 		resp.Reason = fmt.Sprintf("generation %d gives the server another role than generation %d", generation, req.GetGeneration())
 		return v
 	}
 	resp.Confirmed = true
-	set, server, ok := a.state.Server(me)
+	set, server, ok := state.Server(me)
 	if !ok || !req.GetWantsHealthy() {
 		return v
 	}
@@ -162,26 +164,26 @@ func (b *servings) decide(m *machine, clock Clock, req *peerv1.RenewServingReque
 	}
 	standIn := server.GetRole() != fsm.RolePrimary
 	if standIn {
-		if resp.Reason = b.mayStandIn(a.state, set, me, now); resp.Reason != "" {
+		if resp.Reason = b.mayStandIn(state, set, me, now); resp.Reason != "" {
 			resp.StepDown = req.GetHoldsHealthy()
 			return v
 		}
 	}
-	if right, ok := a.state.Serving(me); ok && b.barred[me] == 0 &&
+	if right, ok := state.Serving(me); ok && b.barred[me] == 0 &&
 		right.GetSet() == set.GetId() && right.GetStandIn() == standIn && right.GetGeneration() == generation {
 		b.grants[me] = granted{end: now + ServingLeaseTTL, conn: conn}
 		resp.Healthy, resp.StandIn = true, standIn
 		return v
 	}
-	b.claim(&v, a, set, req, standIn, now)
+	b.claim(&v, state, changed, set, req, standIn, now)
 	return v
 }
 
 // claim has the right moved to a server if nobody else can be using it, and otherwise lets the question wait.
-func (b *servings) claim(v *verdict, a *applied, set *quoratev1.RedundantSet, req *peerv1.RenewServingRequest, standIn bool, now time.Duration) {
+func (b *servingLeases) claim(v *verdict, state *fsm.State, changed <-chan struct{}, set *quoratev1.RedundantSet, req *peerv1.RenewServingRequest, standIn bool, now time.Duration) {
 	me := req.GetMember()
 	var lapsed []string
-	for _, right := range a.state.ServingConflicts(me) {
+	for _, right := range state.ServingConflicts(me) {
 		other := right.GetServer()
 		if left := b.left(other, now); left > 0 {
 			v.resp.Reason = fmt.Sprintf("%s has the right to serve set %s", other, right.GetSet())
@@ -206,10 +208,10 @@ func (b *servings) claim(v *verdict, a *applied, set *quoratev1.RedundantSet, re
 		b.begin(v.begin)
 		v.resp.Reason = "the right is on its way"
 	}
-	v.changed, v.news = a.next, b.news.wait()
+	v.changed, v.news = changed, b.news.Wait()
 }
 
-func (b *servings) begin(m *move) {
+func (b *servingLeases) begin(m *move) {
 	b.moves[m.server] = m
 	for _, other := range m.barred {
 		b.barred[other]++
@@ -217,7 +219,7 @@ func (b *servings) begin(m *move) {
 }
 
 // ended notes what became of a move.
-func (b *servings) ended(m *move, err error) {
+func (b *servingLeases) ended(m *move, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.moves[m.server] == m {
@@ -225,7 +227,7 @@ func (b *servings) ended(m *move, err error) {
 	}
 	m.err = err
 	close(m.done)
-	if isUnknown(err) {
+	if node.IsUnknown(err) {
 		return
 	}
 	for _, other := range m.barred {
@@ -236,7 +238,7 @@ func (b *servings) ended(m *move, err error) {
 }
 
 // left is how long it takes until a server certainly has no healthy lease, by its own clock; 0 or less if it has none.
-func (b *servings) left(server string, now time.Duration) time.Duration {
+func (b *servingLeases) left(server string, now time.Duration) time.Duration {
 	g, ok := b.grants[server]
 	if ok && g.given {
 		return 0
@@ -245,7 +247,7 @@ func (b *servings) left(server string, now time.Duration) time.Duration {
 }
 
 // mayStandIn says why a Backup may not stand in; empty if it may.
-func (b *servings) mayStandIn(state *fsm.State, set *quoratev1.RedundantSet, me string, now time.Duration) string {
+func (b *servingLeases) mayStandIn(state *fsm.State, set *quoratev1.RedundantSet, me string, now time.Duration) string {
 	primary := primaryOf(set)
 	if fsm.PoliciesOf(set).StandIn == 0 || primary == "" {
 		return "the set has no stand-in"
@@ -267,7 +269,7 @@ func (b *servings) mayStandIn(state *fsm.State, set *quoratev1.RedundantSet, me 
 }
 
 // unreachable says whether most voters have seen a server unreachable for at least that long.
-func (b *servings) unreachable(state *fsm.State, server string, least, now time.Duration) bool {
+func (b *servingLeases) unreachable(state *fsm.State, server string, least, now time.Duration) bool {
 	voters, votes := 0, 0
 	for _, m := range state.Members() {
 		if !m.GetVoter() {

@@ -65,7 +65,7 @@ type Inputs struct {
 	Denied string
 	// Policies are those of the server's set.
 	Policies Policies
-	// Recovering: the server is back from a fault, and its dwell or its witness read is outstanding.
+	// Recovering: the server is back from a fault, and its dwell or its self-test read is outstanding.
 	Recovering bool
 	// Inconsistencies are the contradictions that were found at run time (redundancy.md §5), for people.
 	Inconsistencies []string

@@ -1,20 +1,19 @@
-package node
+package leases
 
 import (
 	"context"
 	"fmt"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"quorate/clock"
 	"quorate/fsm"
+	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 )
 
 const (
-	// ServingLeaseTTL is for how long a serving lease lasts, counted by the server from before it asked (redundancy.md §2).
+	// ServingLeaseTTL is for how long a serving lease lasts, counted by the server from before it asked.
 	ServingLeaseTTL = 5 * time.Second
 	// servingWait is how long a question waits at the leader until another server has let go of the right.
 	servingWait = time.Second
@@ -31,23 +30,16 @@ var servingDrift = clock.Longest(ServingLeaseTTL) - ServingLeaseTTL
 // is good only if the call is the server's newest. Questions of one member must not overlap. Nothing is known after an error, and asking again is safe.
 func (n *Node) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest) (*peerv1.RenewServingResponse, error) {
 	const op = "renew serving"
-	if req.GetMember() != n.cfg.ID {
-		return nil, &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("%s asks for %q", n.cfg.ID, req.GetMember())}
+	if req.GetMember() != n.ID() {
+		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("%s asks for %q", n.ID(), req.GetMember())}
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Limits.Propose)
-	defer cancel()
 	var resp *peerv1.RenewServingResponse
-	err := n.untilLed(ctx, op, func() (err error) {
-		if n.session.Load() != nil {
-			resp, err = n.renewHere(ctx, req, 0)
-			return err
-		}
-		peer, err := n.leaderPeer(op)
-		if err != nil {
-			return err
-		}
-		resp, err = peer.RenewServing(ctx, req)
-		return fromPeer(ctx, op, err)
+	err := n.AskLeader(ctx, op, func(ctx context.Context) (err error) {
+		resp, err = n.renewHere(ctx, req, 0)
+		return err
+	}, func(ctx context.Context, leader peerv1.PeerServiceClient) (err error) {
+		resp, err = leader.RenewServing(ctx, req)
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -55,48 +47,61 @@ func (n *Node) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest
 	return resp, nil
 }
 
+// RenewServing answers another member's request for a serving lease.
+func (p peers) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest) (resp *peerv1.RenewServingResponse, err error) {
+	const op = "renew serving"
+	err = p.answer(ctx, op, func(who node.Caller) (err error) {
+		if who.Member != "" && who.Member != req.GetMember() {
+			return &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("member: %s asks for %q", who.Member, req.GetMember())}
+		}
+		resp, err = p.n.renewHere(ctx, req, who.Conn)
+		return err
+	})
+	return resp, err
+}
+
 // renewHere answers a question that came over a connection, if this member leads. The proof that two healthy leases never overlap is in DESIGN.md.
 func (n *Node) renewHere(ctx context.Context, req *peerv1.RenewServingRequest, conn uint64) (*peerv1.RenewServingResponse, error) {
 	const op = "renew serving"
-	s := n.session.Load()
-	if s == nil {
-		return nil, &Error{Op: op, Kind: NotLeader}
+	t := n.leading()
+	if t == nil {
+		return nil, &node.Error{Op: op, Kind: node.NotLeader}
 	}
 	if len(req.GetUnreachable()) > maxUnreachable {
-		return nil, &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("unreachable: %d servers, more than %d", len(req.GetUnreachable()), maxUnreachable)}
+		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("unreachable: %d servers, more than %d", len(req.GetUnreachable()), maxUnreachable)}
 	}
-	if _, ok := n.machine.latest.Load().state.Member(req.GetMember()); !ok {
-		return nil, &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("member: %q isn't in the group", req.GetMember())}
+	if _, ok := stateOf(t).Member(req.GetMember()); !ok {
+		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("member: %q isn't in the group", req.GetMember())}
 	}
-	replaced, leave := s.servings.enter(req.GetMember())
+	replaced, leave := t.serving.enter(req.GetMember())
 	defer leave()
-	s.servings.hear(ctx, req, conn, n.cfg.Clock.Elapsed())
+	t.serving.hear(ctx, req, conn, n.clock.Elapsed())
 	// The confirmation begins after the question arrived: whoever leads later counts its wait from after the server began to count its lease.
-	if _, err := n.reads.join(ctx); err != nil {
+	if _, err := t.Confirm(ctx, op); err != nil {
 		return nil, err
-	}
-	if n.session.Load() != s {
-		// It may have been a later leadership of this member that was confirmed; this one's notes are void.
-		return nil, &Error{Op: op, Kind: NotLeader}
 	}
 	wait, cancel := context.WithTimeout(ctx, servingWait)
 	defer cancel()
 	// The asker's generation came from the log, so it is here by now.
-	if _, err := n.machine.await(wait, func(a *applied) bool { return a.state.CurrentGeneration().GetNumber() >= req.GetGeneration() }); err != nil {
-		return nil, &Error{Op: op, Kind: Deadline, Err: fmt.Errorf("generation %d isn't reached: %w", req.GetGeneration(), err)}
+	for state, changed := t.State(); state.CurrentGeneration().GetNumber() < req.GetGeneration(); state, changed = t.State() {
+		select {
+		case <-changed:
+		case <-wait.Done():
+			return nil, &node.Error{Op: op, Kind: node.Deadline, Err: fmt.Errorf("generation %d isn't reached: %w", req.GetGeneration(), wait.Err())}
+		}
 	}
 	for moves := 0; ; {
-		v := s.servings.decide(n.machine, n.cfg.Clock, req, conn)
+		v := t.serving.decide(t, n.clock, req, conn)
 		if v.begin != nil {
 			if moves++; moves > servingMoves {
-				s.servings.ended(v.begin, nil)
+				t.serving.ended(v.begin, nil)
 				return v.resp, nil
 			}
 			select {
-			case s.servings.begun <- v.begin:
-			case <-s.ctx.Done():
-				s.servings.ended(v.begin, &Error{Op: op, Kind: NotLeader})
-				return nil, &Error{Op: op, Kind: NotLeader}
+			case t.serving.begun <- v.begin:
+			case <-t.Context().Done():
+				t.serving.ended(v.begin, &node.Error{Op: op, Kind: node.NotLeader})
+				return nil, &node.Error{Op: op, Kind: node.NotLeader}
 			}
 		}
 		if v.changed == nil {
@@ -104,7 +109,7 @@ func (n *Node) renewHere(ctx context.Context, req *peerv1.RenewServingRequest, c
 		}
 		if !until(wait, v, replaced) {
 			if err := ctx.Err(); err != nil {
-				return nil, &Error{Op: op, Kind: Deadline, Err: err}
+				return nil, &node.Error{Op: op, Kind: node.Deadline, Err: err}
 			}
 			return v.resp, nil
 		}
@@ -141,27 +146,20 @@ func until(ctx context.Context, v verdict, replaced <-chan struct{}) bool {
 
 // moveServing commits a move of the right. It doesn't end with the question that caused it: as long as the fate of the command is open, those that it
 // takes the right from are barred.
-func (n *Node) moveServing(s *session, m *move) {
-	err := n.proposeIn(s.ctx, s, m.command)
-	if err != nil && s.ctx.Err() == nil {
+func (n *Node) moveServing(t *term, m *move) {
+	err := t.propose(m.command)
+	if err != nil && t.Context().Err() == nil {
 		n.logger.Info("serving right not moved", "command", fmt.Sprintf("%T", m.command.GetBody()), "server", m.server, "error", err)
 	}
-	s.servings.ended(m, err)
+	t.serving.ended(m, err)
 }
 
-// proposeIn commits a command that was decided on under a leadership and is void under any other, even of the same member. A refusal is an error
-// here: what was decided on no longer holds.
-func (n *Node) proposeIn(ctx context.Context, s *session, cmd *logv1.Command) error {
-	data, err := proto.Marshal(cmd)
-	if err != nil {
-		return &Error{Op: "propose", Kind: Invalid, Err: err}
-	}
-	outcome, err := n.commit(ctx, cmd, &proposal{data: data, term: s.term})
-	if err != nil {
-		return err
-	}
+// propose commits a command that was decided on in this term. A refusal is an error here: what was
+// decided on no longer holds.
+func (t *term) propose(cmd *logv1.Command) error {
+	outcome, err := t.ProposeInTerm(t.Context(), cmd, nil)
 	if refused := fsm.RefusalOf(outcome); refused != nil {
 		return refused
 	}
-	return nil
+	return err
 }

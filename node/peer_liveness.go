@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// lifelineRetry is the pause before a lifeline that broke is tied again: a process that ends closes its listener a moment after its connections.
-	lifelineRetry = 5 * time.Millisecond
-	// lifelinePause is the pause while it can't be told whether the other process lives.
-	lifelinePause = time.Second
+	// livenessRetry is the pause before a liveness connection that broke is tied again: a process that ends closes its listener a moment after its connections.
+	livenessRetry = 5 * time.Millisecond
+	// livenessPause is the pause while it can't be told whether the other process lives.
+	livenessPause = time.Second
 )
 
-// keepOpen answers a lifeline and holds it until either side ends. It always returns an error, so that the caller closes the connection.
+// keepOpen answers a liveness connection and holds it until either side ends. It always returns an error, so that the caller closes the connection.
 func (t *NetTransport) keepOpen(conn net.Conn) error {
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 	defer stop()
@@ -26,7 +26,7 @@ func (t *NetTransport) keepOpen(conn net.Conn) error {
 	}
 	_, err := conn.Read(make([]byte, 1))
 	if err == nil {
-		err = errors.New("a lifeline says nothing")
+		err = errors.New("a liveness connection says nothing")
 	}
 	return err
 }
@@ -40,13 +40,13 @@ func (t *NetTransport) Gone(ctx context.Context, id, target string) error {
 // beginning may be a wrong address.
 func (t *NetTransport) gone(ctx context.Context, id, target string, answered func()) error {
 	for tied := false; ; {
-		err := t.lifeline(ctx, id, target, func() { tied = true; answered() })
+		err := t.holdLiveness(ctx, id, target, func() { tied = true; answered() })
 		if tied && errors.Is(err, syscall.ECONNREFUSED) {
 			return nil
 		}
-		pause := lifelineRetry
+		pause := livenessRetry
 		if !tied || errors.Is(err, context.DeadlineExceeded) {
-			pause = lifelinePause
+			pause = livenessPause
 		}
 		timer := time.NewTimer(pause)
 		select {
@@ -61,8 +61,8 @@ func (t *NetTransport) gone(ctx context.Context, id, target string, answered fun
 	}
 }
 
-// lifeline ties one connection and returns when it breaks.
-func (t *NetTransport) lifeline(ctx context.Context, id, target string, answered func()) error {
+// holdLiveness opens one connection and returns when it breaks.
+func (t *NetTransport) holdLiveness(ctx context.Context, id, target string, answered func()) error {
 	dialling, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	conn, err := t.connect(dialling, id, target, streamLife)
 	cancel()

@@ -15,12 +15,12 @@ func (t Timing) headStart(roundTrip time.Duration) time.Duration {
 	return min(t.Heartbeat/5+2*roundTrip, t.Election)
 }
 
-// runSuccession watches the leader's process. Raft finds a lost leader by silence, which has to be long enough for slow links and busy machines; a
+// runFastElection watches the leader's process. Raft finds a lost leader by silence, which has to be long enough for slow links and busy machines; a
 // process that ended is known at once, because its system closes what it had open and refuses what comes. Then the first of the remaining voters
 // stands for election with raft's own message for a hand-over, TimeoutNow; that is as safe as any election, and nobody waits out the silence.
-func (n *Node) runSuccession() {
+func (n *Node) runFastElection() {
 	for {
-		changed := n.led.wait()
+		changed := n.led.Wait()
 		address, leader := n.raft.LeaderWithID()
 		if _, inLine := n.ranksBefore(leader); leader == "" || !inLine {
 			select {
@@ -44,7 +44,7 @@ func (n *Node) runSuccession() {
 // await waits until the leader is gone, and then succeeds it, or until there is another one.
 func (n *Node) await(done <-chan error, leader raft.ServerID) {
 	for {
-		changed := n.led.wait()
+		changed := n.led.Wait()
 		if _, now := n.raft.LeaderWithID(); now != leader {
 			return
 		}

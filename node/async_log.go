@@ -10,13 +10,13 @@ import (
 // twice as many have been handed out and are not on it.
 const maxEarly = 64
 
-// early is the log store of a member that may lead. Raft hands an entry to the others once its own store has it, so that two disks write one after the
+// asyncLog is the log store of a member that may lead. Raft hands an entry to the others once its own store has it, so that two disks write one after the
 // other. Here a leader's store takes its entries at once and writes them while they are on their way (Raft thesis §10.2.1).
 //
 // Raft counts the leader among those that have an entry as soon as the store has taken it. So that nothing is committed by this word alone, an answer by
-// which another member acknowledges entries is held back until they are on the leader's disk too (heldPipeline, patient). A majority needs at least one
-// such answer; where it does not, since the leader is the only voter, nothing is taken early (mayWriteEarly).
-type early struct {
+// which another member acknowledges entries is held back until they are on the leader's disk too (heldPipeline, raftTransport). A majority needs at least one
+// such answer; where it does not, since the leader is the only voter, nothing is taken early (mayWriteAsync).
+type asyncLog struct {
 	raft.LogStore
 	// may says whether these entries may be taken before they are written. It is asked on raft's own goroutine.
 	may func([]*raft.Log) bool
@@ -31,14 +31,14 @@ type early struct {
 	first uint64
 	// failed is why no more can be written. What was taken then is never acknowledged: the member has to stop.
 	failed  error
-	written notifier
+	written Signal
 }
 
 // StoreLog implements raft.LogStore.
-func (e *early) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
+func (e *asyncLog) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore.
-func (e *early) StoreLogs(logs []*raft.Log) error {
+func (e *asyncLog) StoreLogs(logs []*raft.Log) error {
 	e.retained.wrote(logs)
 	// From here on others may read the entries, so they get their checksums before. One that is wrong is left to the store to complain of.
 	if len(logs) == 0 || !e.may(logs) || sealAll(logs) != nil {
@@ -64,7 +64,7 @@ func (e *early) StoreLogs(logs []*raft.Log) error {
 }
 
 // write writes what waits, until nothing does.
-func (e *early) write() {
+func (e *asyncLog) write() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(e.waiting) > 0 {
@@ -81,20 +81,20 @@ func (e *early) write() {
 		default:
 			e.first = 0
 		}
-		e.written.wake()
+		e.written.Wake()
 	}
 }
 
 // awaitLocked waits until something was written.
-func (e *early) awaitLocked() {
-	changed := e.written.wait()
+func (e *asyncLog) awaitLocked() {
+	changed := e.written.Wait()
 	e.mu.Unlock()
 	<-changed
 	e.mu.Lock()
 }
 
 // settle waits until all that was taken is written, and returns why it can't be.
-func (e *early) settle() error {
+func (e *asyncLog) settle() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for e.first != 0 && e.failed == nil {
@@ -105,10 +105,10 @@ func (e *early) settle() error {
 
 // has waits until the entry of that index and all before are written; false means that they never will be, since the store has failed, or that done was
 // closed before.
-func (e *early) has(index uint64, done <-chan struct{}) bool {
+func (e *asyncLog) has(index uint64, done <-chan struct{}) bool {
 	for {
 		e.mu.Lock()
-		pending, failed, changed := e.first != 0 && index >= e.first, e.failed != nil, e.written.wait()
+		pending, failed, changed := e.first != 0 && index >= e.first, e.failed != nil, e.written.Wait()
 		e.mu.Unlock()
 		if !pending {
 			return true
@@ -125,10 +125,10 @@ func (e *early) has(index uint64, done <-chan struct{}) bool {
 }
 
 // close waits for the last write.
-func (e *early) close() { e.writers.Wait() }
+func (e *asyncLog) close() { e.writers.Wait() }
 
 // FirstIndex implements raft.LogStore.
-func (e *early) FirstIndex() (uint64, error) {
+func (e *asyncLog) FirstIndex() (uint64, error) {
 	if err := e.settle(); err != nil {
 		return 0, err
 	}
@@ -136,7 +136,7 @@ func (e *early) FirstIndex() (uint64, error) {
 }
 
 // LastIndex implements raft.LogStore.
-func (e *early) LastIndex() (uint64, error) {
+func (e *asyncLog) LastIndex() (uint64, error) {
 	if err := e.settle(); err != nil {
 		return 0, err
 	}
@@ -144,7 +144,7 @@ func (e *early) LastIndex() (uint64, error) {
 }
 
 // GetLog implements raft.LogStore. Raft's cache, which is in front, has what is not written yet.
-func (e *early) GetLog(index uint64, l *raft.Log) error {
+func (e *asyncLog) GetLog(index uint64, l *raft.Log) error {
 	e.mu.Lock()
 	pending := e.first != 0 && index >= e.first
 	e.mu.Unlock()
@@ -157,7 +157,7 @@ func (e *early) GetLog(index uint64, l *raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore.
-func (e *early) DeleteRange(first, last uint64) error {
+func (e *asyncLog) DeleteRange(first, last uint64) error {
 	if err := e.settle(); err != nil {
 		return err
 	}
@@ -175,14 +175,14 @@ func (e *early) DeleteRange(first, last uint64) error {
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (e *early) IsMonotonic() bool {
+func (e *asyncLog) IsMonotonic() bool {
 	m, ok := e.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
-// mayWriteEarly says whether entries may be taken early: by a leader, whose entries need the acknowledgement of others. A change of the configuration is
+// mayWriteAsync says whether entries may be taken early: by a leader, whose entries need the acknowledgement of others. A change of the configuration is
 // written first, and all before it with it, since it may make the leader the only voter.
-func (n *Node) mayWriteEarly(logs []*raft.Log) bool {
+func (n *Node) mayWriteAsync(logs []*raft.Log) bool {
 	select {
 	case <-n.started:
 	default:
@@ -202,7 +202,7 @@ func (n *Node) mayWriteEarly(logs []*raft.Log) bool {
 // heldPipeline holds back the answers that acknowledge entries which this member's own disk does not have yet.
 type heldPipeline struct {
 	raft.AppendPipeline
-	log     *early
+	log     *asyncLog
 	out     chan raft.AppendFuture
 	done    chan struct{}
 	ended   sync.Once
@@ -210,7 +210,7 @@ type heldPipeline struct {
 }
 
 // holdAnswers shows each answer to arrived before it holds it.
-func holdAnswers(p raft.AppendPipeline, log *early, arrived func(raft.AppendFuture)) *heldPipeline {
+func holdAnswers(p raft.AppendPipeline, log *asyncLog, arrived func(raft.AppendFuture)) *heldPipeline {
 	h := &heldPipeline{AppendPipeline: p, log: log, out: make(chan raft.AppendFuture), done: make(chan struct{})}
 	h.running.Go(func() { h.run(arrived) })
 	return h
@@ -238,7 +238,7 @@ func (h *heldPipeline) run(arrived func(raft.AppendFuture)) {
 }
 
 // hasAll waits until all entries of a request are written.
-func (e *early) hasAll(request *raft.AppendEntriesRequest, done <-chan struct{}) bool {
+func (e *asyncLog) hasAll(request *raft.AppendEntriesRequest, done <-chan struct{}) bool {
 	sent := request.Entries
 	return len(sent) == 0 || e.has(sent[len(sent)-1].Index, done)
 }

@@ -1,7 +1,6 @@
-package node
+package leases
 
 import (
-	"errors"
 	"maps"
 	"time"
 
@@ -19,39 +18,39 @@ const (
 
 // keepServing commits the moves of the right that questions cause, and does what no server asks for, until the leadership ends: automatic failover, and
 // clearing away rights of servers that left the topology.
-func (n *Node) keepServing(s *session) {
+func (n *Node) keepServing(t *term) {
 	every := time.NewTicker(servingDuty)
 	defer every.Stop()
 	tried := map[string]time.Duration{}
 	for {
 		select {
-		case m := <-s.servings.begun:
-			n.background.Go(func() { n.moveServing(s, m) })
+		case m := <-t.serving.begun:
+			t.Go(func() { n.moveServing(t, m) })
 			continue
 		case <-every.C:
-		case <-s.ctx.Done():
+		case <-t.Context().Done():
 			return
 		}
-		state, now := n.machine.latest.Load().state, n.cfg.Clock.Elapsed()
+		state, now := stateOf(t), n.clock.Elapsed()
 		for _, set := range state.CurrentGeneration().GetTopology().GetSets() {
 			if at, ok := tried[set.GetId()]; ok && now-at < failoverRetry {
 				continue
 			}
-			if to := s.servings.failover(state, set, now); to != "" {
+			if to := t.serving.failover(state, set, now); to != "" {
 				tried[set.GetId()] = now
-				n.background.Go(func() { n.swapRoles(s, state, set, to) })
+				t.Go(func() { n.swapRoles(t, state, set, to) })
 			}
 		}
-		if m := s.servings.clearAway(state, now); m != nil {
-			n.background.Go(func() { n.moveServing(s, m) })
+		if m := t.serving.clearAway(state, now); m != nil {
+			t.Go(func() { n.moveServing(t, m) })
 		}
-		s.servings.prune(state, now)
+		t.serving.prune(state, now)
 	}
 }
 
 // swapRoles publishes the swap that the set's policy authorised. Whoever published meanwhile goes first.
-func (n *Node) swapRoles(s *session, state *fsm.State, set *quoratev1.RedundantSet, to string) {
-	err := n.proposeIn(s.ctx, s, &logv1.Command{Body: &logv1.Command_SwapRoles{SwapRoles: &logv1.SwapRoles{
+func (n *Node) swapRoles(t *term, state *fsm.State, set *quoratev1.RedundantSet, to string) {
+	err := t.propose(&logv1.Command{Body: &logv1.Command_SwapRoles{SwapRoles: &logv1.SwapRoles{
 		Set: set.GetId(), ExpectedGeneration: state.CurrentGeneration().GetNumber(), To: to, Why: fsm.SwapFailover,
 	}}})
 	if err != nil {
@@ -63,7 +62,7 @@ func (n *Node) swapRoles(s *session, state *fsm.State, set *quoratev1.RedundantS
 
 // failover returns the Backup that has to become the Primary of a set, empty if none. A Primary that has just come back to the group is given the time
 // for everybody to see it: voters probe one that was lost more and more rarely.
-func (b *servings) failover(state *fsm.State, set *quoratev1.RedundantSet, now time.Duration) string {
+func (b *servingLeases) failover(state *fsm.State, set *quoratev1.RedundantSet, now time.Duration) string {
 	policies := fsm.PoliciesOf(set)
 	primary := primaryOf(set)
 	if !policies.Automatic || primary == "" {
@@ -84,7 +83,7 @@ func (b *servings) failover(state *fsm.State, set *quoratev1.RedundantSet, now t
 }
 
 // clearAway returns a move that drops the right of a server which is in no set any more and can't be using it; nil if there is none.
-func (b *servings) clearAway(state *fsm.State, now time.Duration) *move {
+func (b *servingLeases) clearAway(state *fsm.State, now time.Duration) *move {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, right := range state.AllServing() {
@@ -101,7 +100,7 @@ func (b *servings) clearAway(state *fsm.State, now time.Duration) *move {
 }
 
 // prune forgets members that have left the group, so that those who come and go don't add up under a leader that stays. A lease is remembered until it has run out.
-func (b *servings) prune(state *fsm.State, now time.Duration) {
+func (b *servingLeases) prune(state *fsm.State, now time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	gone := func(member string) bool {
@@ -110,10 +109,4 @@ func (b *servings) prune(state *fsm.State, now time.Duration) {
 	}
 	maps.DeleteFunc(b.said, func(member string, _ said) bool { return gone(member) })
 	maps.DeleteFunc(b.grants, func(member string, g granted) bool { return gone(member) && g.end+servingDrift <= now })
-}
-
-// isUnknown says whether the fate of a command is open.
-func isUnknown(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Kind == UnknownOutcome
 }

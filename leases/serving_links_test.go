@@ -1,20 +1,25 @@
-package node
+package leases
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"quorate/fsm"
+	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
+	"quorate/testkit"
 )
 
 // TestRenewServing asks over the real links, by a follower and by the leader, and with what must be refused.
 func TestRenewServing(t *testing.T) {
-	g := startGroup(t, 3, nil)
-	g.ready()
-	if _, err := g.leader().Propose(t.Context(), publishCommand("r1", 0)); err != nil {
+	g := startGroup(t)
+	if _, err := g.member(true).Propose(t.Context(), publishCommand("r1", 0)); err != nil {
 		t.Fatal(err)
 	}
 	for _, id := range []string{"m1", "m2", "m3"} {
@@ -26,19 +31,19 @@ func TestRenewServing(t *testing.T) {
 			t.Errorf("%s: %v", id, r)
 		}
 	}
-	var e *Error
-	if _, err := g.nodes["m1"].RenewServing(t.Context(), wants("m2", 1, false)); !errors.As(err, &e) || e.Kind != Invalid {
+	var e *node.Error
+	if _, err := g.nodes["m1"].RenewServing(t.Context(), wants("m2", 1, false)); !errors.As(err, &e) || e.Kind != node.Invalid {
 		t.Errorf("asked for another member: %v", err)
 	}
 	many := wants("m2", 1, false)
 	for range maxUnreachable + 1 {
 		cannotReach(many, "m1", 0)
 	}
-	if _, err := g.nodes["m2"].RenewServing(t.Context(), many); !errors.As(err, &e) || e.Kind != Invalid {
+	if _, err := g.nodes["m2"].RenewServing(t.Context(), many); !errors.As(err, &e) || e.Kind != node.Invalid {
 		t.Errorf("%d votes: %v", len(many.GetUnreachable()), err)
 	}
 	// Each waits for the former Primary, and no longer than until its next question.
-	if _, err := g.leader().Propose(t.Context(), publishCommandFor("r2", 1, "m2")); err != nil {
+	if _, err := g.member(true).Propose(t.Context(), publishCommandFor("r2", 1, "m2")); err != nil {
 		t.Fatal(err)
 	}
 	asked := time.Now()
@@ -47,8 +52,8 @@ func TestRenewServing(t *testing.T) {
 		r, _ := g.nodes["m2"].RenewServing(t.Context(), wants("m2", 2, false))
 		first <- r
 	}()
-	leader := g.leader().session.Load().servings
-	eventually(t, "the question waits", func() bool {
+	leader := g.member(true).leading().serving
+	testkit.Eventually(t, "the question waits", func() bool {
 		leader.mu.Lock()
 		defer leader.mu.Unlock()
 		return leader.asking["m2"] != nil
@@ -86,10 +91,9 @@ func publishCommandFor(request string, expected uint64, primary string) *logv1.C
 
 // TestNobodyAsksForAnother: a member can't renew or give up the lease of another one.
 func TestNobodyAsksForAnother(t *testing.T) {
-	g := startSecuredGroup(t)
-	leader, follower := g.leader(), g.follower()
-	to, _ := leader.server(leader.ID())
-	peer, err := follower.peer(leader.ID(), string(to.Address))
+	g := startGroup(t)
+	leader, follower := g.member(true), g.member(false)
+	peer, err := g.transports[follower.ID()].Peer(leader.ID(), g.transports[leader.ID()].Advertised())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,5 +101,7 @@ func TestNobodyAsksForAnother(t *testing.T) {
 		t.Error(err)
 	}
 	_, err = peer.RenewServing(t.Context(), wants(leader.ID(), 0, false))
-	expectKind(t, fromPeer(t.Context(), "renew serving", err), Invalid)
+	if s := status.Convert(err); s.Code() != codes.FailedPrecondition || !strings.Contains(s.Message(), "asks for") {
+		t.Errorf("asked for another member: %v", err)
+	}
 }

@@ -1,4 +1,4 @@
-package node
+package leases
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 )
 
 // pass moves cluster time on, after an entry that settles when the last command was applied.
-func (b *gateBook) pass(d time.Duration) {
+func (b *gateFixture) pass(d time.Duration) {
 	b.t.Helper()
 	for _, step := range []time.Duration{0, d} {
 		b.index++
@@ -24,7 +24,7 @@ func (b *gateBook) pass(d time.Duration) {
 	}
 }
 
-func (b *gateBook) setTTL(ttl time.Duration) {
+func (b *gateFixture) setTTL(ttl time.Duration) {
 	b.t.Helper()
 	b.apply(&logv1.Command{RequestId: fmt.Sprint(ttl), Body: &logv1.Command_SetPartitionSettings{SetPartitionSettings: &logv1.SetPartitionSettings{
 		Settings: &quoratev1.PartitionSettings{GateTtl: durationpb.New(ttl)},
@@ -33,10 +33,10 @@ func (b *gateBook) setTTL(ttl time.Duration) {
 
 // A lease of 10 s may be in use for 11.82 s, and the state machine forgets it after 10.2 s.
 func TestNewLeaderWaitsForLeasesOfALoweredTTL(t *testing.T) {
-	b := newGateBook(t)
+	b := newGateFixture(t)
 	waits := func(least, most time.Duration) {
 		t.Helper()
-		if got := newGates(0, b.machine.state).unknown(b.machine.state); got < least || got > most {
+		if got := newGateLeases(0, b.machine.state).unknown(b.machine.state); got < least || got > most {
 			t.Errorf("a new leader waits %v, want %v to %v", got, least, most)
 		}
 	}
@@ -52,7 +52,7 @@ func TestNewLeaderWaitsForLeasesOfALoweredTTL(t *testing.T) {
 
 func TestEarlyCompletionWaitsForTheSlowClockOfALostInstance(t *testing.T) {
 	const barrier = 30 * time.Second
-	b := newGateBook(t)
+	b := newGateFixture(t)
 	b.apply(&logv1.Command{RequestId: "r", Body: &logv1.Command_RemoveInstance{RemoveInstance: &logv1.RemoveInstance{Id: gateHolder.ID}}})
 	if b.pass(barrier + 2363*time.Millisecond); lostWritesEnded(b.machine.state, barrier) {
 		t.Error("a write of the last moment of its lease may be in flight")
@@ -64,7 +64,7 @@ func TestEarlyCompletionWaitsForTheSlowClockOfALostInstance(t *testing.T) {
 
 // An instance that doesn't know write_timeout goes by min_drain_barrier.
 func TestGrantTellsTheBarrierAsASlowClockCountsIt(t *testing.T) {
-	grant := newGateBook(t).ask(0, 0, 0)
+	grant := newGateFixture(t).ask(0, 0, 0)
 	if want := 30 * time.Second * 11 / 13; grant.GetMinDrainBarrier().AsDuration() != want || grant.GetWriteTimeout().AsDuration() != want {
 		t.Errorf("want %v for both: %v", want, grant)
 	}

@@ -21,9 +21,9 @@ func (s slowLog) StoreLogs(logs []*raft.Log) error {
 	return s.InmemStore.StoreLogs(logs)
 }
 
-func newEarly(may bool) (*early, slowLog) {
+func newAsyncLog(may bool) (*asyncLog, slowLog) {
 	slow := slowLog{raft.NewInmemStore(), make(chan error)}
-	return &early{LogStore: guardLog(&Storage{Log: slow}, func(error) {}), may: func([]*raft.Log) bool { return may }}, slow
+	return &asyncLog{LogStore: guardLog(&Storage{Log: slow}, func(error) {}), may: func([]*raft.Log) bool { return may }}, slow
 }
 
 func entryAt(index uint64) *raft.Log {
@@ -47,7 +47,7 @@ func begin(f func() error) (ended func() (error, bool)) {
 
 func TestEarlyEntriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, slow := newEarly(true)
+		log, slow := newAsyncLog(true)
 		// The first one is being written, and as many as are allowed wait.
 		for index := range uint64(maxEarly + 1) {
 			if err, ended := begin(func() error { return log.StoreLog(entryAt(index + 1)) })(); err != nil || !ended {
@@ -72,12 +72,12 @@ func TestEarlyEntriesAreBounded(t *testing.T) {
 }
 
 func TestWhatReadsTheLogWaitsForEarlyEntries(t *testing.T) {
-	for name, read := range map[string]func(*early) error{
-		"last":   func(e *early) error { _, err := e.LastIndex(); return err },
-		"first":  func(e *early) error { _, err := e.FirstIndex(); return err },
-		"get":    func(e *early) error { return e.GetLog(2, new(raft.Log)) },
-		"delete": func(e *early) error { return e.DeleteRange(2, 2) },
-		"has": func(e *early) error {
+	for name, read := range map[string]func(*asyncLog) error{
+		"last":   func(e *asyncLog) error { _, err := e.LastIndex(); return err },
+		"first":  func(e *asyncLog) error { _, err := e.FirstIndex(); return err },
+		"get":    func(e *asyncLog) error { return e.GetLog(2, new(raft.Log)) },
+		"delete": func(e *asyncLog) error { return e.DeleteRange(2, 2) },
+		"has": func(e *asyncLog) error {
 			if !e.has(2, nil) {
 				return errors.New("it has not")
 			}
@@ -86,7 +86,7 @@ func TestWhatReadsTheLogWaitsForEarlyEntries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				log, slow := newEarly(true)
+				log, slow := newAsyncLog(true)
 				if err := log.StoreLogs([]*raft.Log{entryAt(1), entryAt(2)}); err != nil {
 					t.Fatal(err)
 				}
@@ -106,7 +106,7 @@ func TestWhatReadsTheLogWaitsForEarlyEntries(t *testing.T) {
 
 func TestWhatIsWrittenBeforeIsWrittenFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, slow := newEarly(true)
+		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +127,7 @@ func TestWhatIsWrittenBeforeIsWrittenFirst(t *testing.T) {
 
 func TestEarlyEntryThatCanNotBeWrittenIsNeverHad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, slow := newEarly(true)
+		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestEarlyEntryThatCanNotBeWrittenIsNeverHad(t *testing.T) {
 
 func TestDamagedEntryIsNotTakenEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, _ := newEarly(true)
+		log, _ := newAsyncLog(true)
 		damaged := entryAt(1)
 		if err := seal(damaged); err != nil {
 			t.Fatal(err)
@@ -185,7 +185,7 @@ func (a answered) Request() *raft.AppendEntriesRequest { return a.request }
 // not stop.
 func TestPipelineOfAFailedStoreIsEmptied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, slow := newEarly(true)
+		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hearts knows the heartbeats that each member answered.
-type hearts struct {
+// heartbeats knows the heartbeats that each member answered.
+type heartbeats struct {
 	// elapsed is the member's clock.
 	elapsed func() time.Duration
 
@@ -17,13 +17,13 @@ type hearts struct {
 	last   map[raft.ServerID]time.Duration
 }
 
-func (h *hearts) beats(id raft.ServerID) uint64 {
+func (h *heartbeats) beats(id raft.ServerID) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.counts[id]
 }
 
-func (h *hearts) beat(id raft.ServerID) {
+func (h *heartbeats) beat(id raft.ServerID) {
 	now := h.elapsed()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +35,7 @@ func (h *hearts) beat(id raft.ServerID) {
 }
 
 // heard says whether a member answered within this time.
-func (h *hearts) heard(id raft.ServerID, within time.Duration) bool {
+func (h *heartbeats) heard(id raft.ServerID, within time.Duration) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	last, ever := h.last[id]
