@@ -6,17 +6,17 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"io"
 	"math/big"
 	"net"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/testkit"
 )
 
 // credentialsFor issues a certificate and loads it.
@@ -319,17 +319,12 @@ func credentialsOfSite(t *testing.T, dir, site string) *Credentials {
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "m1"}, URIs: []*url.URL{{Scheme: "spiffe", Host: site, Path: "/member/m1"}},
-		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour),
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, authority, key.Public(), signer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	issuer := &testkit.Certificate{Certificate: authority, Key: signer}
+	made := testkit.NewCertificate(t, "spiffe://"+site+"/member/m1", issuer, key, func(c *x509.Certificate) {
+		c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	})
 	certFile, keyFile := filepath.Join(dir, "other.pem"), filepath.Join(dir, "other.key")
-	if err := writePair(certFile, keyFile, der, key); err != nil {
+	if err := writePair(certFile, keyFile, made.Raw, key); err != nil {
 		t.Fatal(err)
 	}
 	c, err := Load(certFile, keyFile, filepath.Join(dir, AuthorityFile))

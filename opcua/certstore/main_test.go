@@ -7,16 +7,17 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"math/big"
-	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -39,41 +40,16 @@ func init() {
 	}
 }
 
-// party is a certificate and its key.
-type party struct {
-	*x509.Certificate
-	key crypto.Signer
-}
+type party = testkit.Certificate
 
-var serial int64
-
-// make makes a certificate: of issuer, or self-signed where that is nil.
+// make509 makes a certificate that is valid for an hour before and after now: of issuer, or
+// self-signed where that is nil.
 func make509(t testing.TB, name string, issuer *party, key crypto.Signer, change ...func(*x509.Certificate)) party {
 	t.Helper()
-	serial++
-	c := &x509.Certificate{
-		SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: name},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Hour),
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment | x509.KeyUsageDataEncipherment | x509.KeyUsageContentCommitment,
-		URIs:     []*url.URL{{Scheme: "urn", Opaque: "demo:" + name}}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-		BasicConstraintsValid: true,
+	base := func(c *x509.Certificate) {
+		c.Subject.CommonName, c.NotBefore, c.NotAfter = name, now.Add(-time.Hour), now.Add(time.Hour)
 	}
-	for _, f := range change {
-		f(c)
-	}
-	by := issuer
-	if by == nil {
-		by = &party{c, key}
-	}
-	der, err := x509.CreateCertificate(rand.Reader, c, by.Certificate, key.Public(), by.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	made, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return party{made, key}
+	return testkit.NewCertificate(t, "urn:demo:"+name, issuer, key, slices.Insert(change, 0, base)...)
 }
 
 func authority(c *x509.Certificate) {
@@ -82,6 +58,8 @@ func authority(c *x509.Certificate) {
 }
 
 func expired(c *x509.Certificate) { c.NotAfter = now.Add(-time.Minute) }
+
+func notYetValid(c *x509.Certificate) { c.NotBefore = now.Add(time.Minute) }
 
 func smallKey(t testing.TB) crypto.Signer {
 	t.Helper()
@@ -99,7 +77,7 @@ func crl(t testing.TB, by party, until time.Time, revoked ...party) []byte {
 	for _, p := range revoked {
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: p.SerialNumber, RevocationTime: now})
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, list, by.Certificate, by.key)
+	der, err := x509.CreateRevocationList(rand.Reader, list, by.Certificate, by.Key)
 	if err != nil {
 		t.Fatal(err)
 	}

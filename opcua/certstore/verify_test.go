@@ -1,7 +1,6 @@
 package certstore
 
 import (
-	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
@@ -18,12 +17,13 @@ func TestStepsOfVerification(t *testing.T) {
 	leaf := make509(t, "leaf", &middle, keys[2]())
 	self := make509(t, "self", nil, keys[0]())
 	with := func(change func(*x509.Certificate)) party { return make509(t, "self", nil, keys[0](), change) }
-	late := with(expired)
+	late, early := with(expired), with(notYetValid)
 	broken := slices.Clone(self.Raw)
 	broken[len(broken)-1] ^= 1
 	impostor := make509(t, "root", nil, keys[2](), authority) // The name of root, and another key.
 	forger := make509(t, "root", nil, keys[2](), authority, func(c *x509.Certificate) { c.SubjectKeyId = root.SubjectKeyId })
 	oldRoot := make509(t, "old", nil, keys[0](), authority, expired)
+	newRoot := make509(t, "new", nil, keys[0](), authority, notYetValid)
 	plain := make509(t, "plain", nil, keys[0]()) // No authority, yet it signs.
 	strictRoot := make509(t, "short", nil, keys[0](), authority, func(c *x509.Certificate) { c.MaxPathLenZero = true })
 	below := make509(t, "below", &strictRoot, keys[1](), authority)
@@ -60,6 +60,7 @@ func TestStepsOfVerification(t *testing.T) {
 		"not trusted and expired": {nil, late.Raw, Options{}, ua.StatusBadCertificateUntrusted},
 		"trusted":                 {setup{trust(self)}, self.Raw, Options{}, ua.StatusOK},
 		"expired":                 {setup{trust(late)}, late.Raw, Options{}, ua.StatusBadCertificateTimeInvalid},
+		"not valid yet":           {setup{trust(early)}, early.Raw, Options{}, ua.StatusBadCertificateTimeInvalid},
 
 		"no issuer known":         {setup{trust(leaf)}, leaf.Raw, Options{}, ua.StatusBadCertificateChainIncomplete},
 		"root unknown":            {setup{trust(middle)}, leaf.Raw, Options{}, ua.StatusBadCertificateChainIncomplete},
@@ -71,6 +72,7 @@ func TestStepsOfVerification(t *testing.T) {
 		"issuer of the same name": {setup{trust(impostor)}, slices.Concat(leaf.Raw, middle.Raw), Options{}, ua.StatusBadCertificateChainIncomplete},
 		"issuer of the same id":   {setup{trust(forger)}, slices.Concat(leaf.Raw, middle.Raw), Options{}, ua.StatusBadCertificateInvalid},
 		"issuer expired":          {setup{trust(oldRoot)}, make509(t, "l", &oldRoot, keys[2]()).Raw, Options{}, ua.StatusBadCertificateIssuerTimeInvalid},
+		"issuer not valid yet":    {setup{trust(newRoot)}, make509(t, "l", &newRoot, keys[2]()).Raw, Options{}, ua.StatusBadCertificateIssuerTimeInvalid},
 		"issuer is no authority":  {setup{trust(plain)}, make509(t, "l", &plain, keys[2]()).Raw, Options{}, ua.StatusBadCertificateIssuerUseNotAllowed},
 		"path too long":           {setup{trust(strictRoot)}, slices.Concat(make509(t, "l", &below, keys[2]()).Raw, below.Raw), Options{}, ua.StatusBadCertificateIssuerUseNotAllowed},
 
@@ -164,7 +166,7 @@ func sha1Certificate(t *testing.T) party {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return party{c, p.key}
+	return party{Certificate: c, Key: p.Key}
 }
 
 // largeKey has a key above the limit, signed by another, since making such a key takes long.
@@ -173,17 +175,8 @@ func largeKey(t *testing.T) party {
 	n := *public.N
 	public.N = n.Lsh(&n, MaxKeyBits+1-uint(n.BitLen()))
 	public.N.SetBit(public.N, 0, 1)
-	serial++
-	template := make509(t, "large", nil, keys[0]())
-	der, err := x509.CreateCertificate(rand.Reader, template.Certificate, template.Certificate, public, template.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return party{c, nil}
+	issuer := make509(t, "large", nil, keys[0]())
+	return make509(t, "large", &issuer, &rsa.PrivateKey{PublicKey: *public})
 }
 
 func TestStrangersLearnNothing(t *testing.T) {

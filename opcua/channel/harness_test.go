@@ -2,14 +2,9 @@ package channel
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/rsa"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"fmt"
-	"math/big"
 	"net"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +15,8 @@ import (
 	"github.com/gopcua/opcua/uapolicy"
 	"github.com/gopcua/opcua/uasc"
 	"go.uber.org/goleak"
+
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -39,20 +36,8 @@ var identities sync.Map // name/bits → func() identity
 func newIdentity(t testing.TB, name string, bits int) identity {
 	t.Helper()
 	made, _ := identities.LoadOrStore(fmt.Sprint(name, bits), sync.OnceValue(func() identity {
-		key, err := rsa.GenerateKey(rand.Reader, bits)
-		if err != nil {
-			panic(err)
-		}
-		uri, _ := url.Parse("urn:test:" + name)
-		template := &x509.Certificate{
-			SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, URIs: []*url.URL{uri},
-			NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		}
-		cert, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-		if err != nil {
-			panic(err)
-		}
-		return identity{key, cert}
+		key := testkit.RSAKey(t, bits)
+		return identity{key, testkit.NewCertificate(t, "urn:test:"+name, nil, key).Raw}
 	}))
 	return made.(func() identity)()
 }

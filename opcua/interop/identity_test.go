@@ -1,19 +1,17 @@
 package interop
 
 import (
-	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"encoding/pem"
-	"math/big"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"quorate/testkit"
 )
 
 // identity is the certificate of an application or of a person, in a PKI folder as node-opcua has them.
@@ -26,35 +24,17 @@ type identity struct {
 	pem  string // file of the key
 }
 
-func newKey(t *testing.T, bits int) *rsa.PrivateKey {
-	t.Helper()
-	key, err := rsa.GenerateKey(rand.Reader, bits)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key
-}
-
 // newIdentity makes a self-signed certificate that a member would take once it is trusted, unless change makes it another.
 func newIdentity(t *testing.T, uri string, key *rsa.PrivateKey, change func(*x509.Certificate)) identity {
 	t.Helper()
-	parsed, err := url.Parse(uri)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: uri}, URIs: []*url.URL{parsed}, DNSNames: []string{"localhost"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(365 * 24 * time.Hour),
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageContentCommitment | x509.KeyUsageKeyEncipherment | x509.KeyUsageDataEncipherment | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true, SignatureAlgorithm: x509.SHA256WithRSA,
-	}
-	if change != nil {
-		change(template)
-	}
-	i := identity{uri: uri, key: key, pki: filepath.Join(t.TempDir(), "pki")}
-	if i.der, err = x509.CreateCertificate(rand.Reader, template, template, key.Public(), key); err != nil {
-		t.Fatal(err)
-	}
+	made := testkit.NewCertificate(t, uri, nil, key, func(c *x509.Certificate) {
+		c.DNSNames, c.NotAfter = []string{"localhost"}, time.Now().Add(365*24*time.Hour)
+		c.KeyUsage |= x509.KeyUsageCertSign
+		if change != nil {
+			change(c)
+		}
+	})
+	i := identity{uri: uri, der: made.Raw, key: key, pki: filepath.Join(t.TempDir(), "pki")}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)

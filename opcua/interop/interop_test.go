@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/devgroup"
+	"quorate/testkit"
 )
 
 const (
@@ -98,7 +99,7 @@ func TestInterop(t *testing.T) {
 	}
 	defer conn.Close()
 
-	key := newKey(t, 2048)
+	key := testkit.RSAKey(t, 2048)
 	nodeApplication, gopcuaApplication := newIdentity(t, nodeURI, key, nil), newIdentity(t, gopcuaURI, key, nil)
 	for _, m := range []devgroup.Member{primary, backup} {
 		administrator{binary, filepath.Join(data, m.ID)}.trust(t, nodeApplication.cert, gopcuaApplication.cert)

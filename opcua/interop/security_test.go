@@ -12,6 +12,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/certstore"
+	"quorate/testkit"
 )
 
 const (
@@ -89,7 +90,7 @@ func (g *guarded) run(ctx context.Context, t *testing.T) {
 	for _, role := range []string{"viewer", "operator", "administrator", "guessed"} {
 		g.member.addUser(t, user(role), strings.Replace(role, "guessed", "viewer", 1), rightPassword)
 	}
-	person, stranger := newIdentity(t, "urn:quorate:interop:person", newKey(t, 2048), nil), newIdentity(t, "urn:quorate:interop:stranger", newKey(t, 2048), nil)
+	person, stranger := newIdentity(t, "urn:quorate:interop:person", testkit.RSAKey(t, 2048), nil), newIdentity(t, "urn:quorate:interop:stranger", testkit.RSAKey(t, 2048), nil)
 	g.member.addPerson(t, g.name+"-person", "administrator", person)
 	every := func(t *testing.T, a attempt) {
 		for _, s := range offers() {
@@ -174,7 +175,7 @@ func (g *guarded) guess(ctx context.Context, t *testing.T, guessed, other string
 
 // certificates are those of applications that are refused, and how they are told why.
 func (g *guarded) certificates(ctx context.Context, t *testing.T) {
-	key := newKey(t, 2048)
+	key := testkit.RSAKey(t, 2048)
 	day := 24 * time.Hour
 	g.row(t, "Session", "CreateSession", "a certificate for another ApplicationUri: BadCertificateUriInvalid", func(t *testing.T) {
 		a := g.in()
@@ -205,7 +206,7 @@ func (g *guarded) certificates(ctx context.Context, t *testing.T) {
 		do := func(t *testing.T) {
 			own := key
 			if c.bits != 0 {
-				own = newKey(t, c.bits)
+				own = testkit.RSAKey(t, c.bits)
 			}
 			a := attempt{security: encrypted, application: newIdentity(t, "urn:quorate:interop:refused", own, c.change)}
 			if c.trusted {

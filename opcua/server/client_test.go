@@ -2,13 +2,9 @@ package server
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"math/big"
 	"net"
-	"net/url"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +13,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/channel"
+	"quorate/testkit"
 )
 
 // identity is a certificate and its key.
@@ -27,27 +24,11 @@ type identity struct {
 
 func newIdentity(t testing.TB, applicationURI string) identity {
 	t.Helper()
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		t.Fatal(err)
-	}
-	uri, err := url.Parse(applicationURI)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: big.NewInt(1),
-		Subject:      pkix.Name{CommonName: "demo"},
-		NotBefore:    time.Now().Add(-time.Hour),
-		NotAfter:     time.Now().Add(time.Hour),
-		KeyUsage:     x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment | x509.KeyUsageDataEncipherment | x509.KeyUsageContentCommitment,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:         []*url.URL{uri},
-	}, &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "demo"}}, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return identity{der, key}
+	key := testkit.RSAKey(t, 2048)
+	made := testkit.NewCertificate(t, applicationURI, nil, key, func(c *x509.Certificate) {
+		c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	})
+	return identity{made.Raw, key}
 }
 
 // Keys take long to make, so all tests have the same.
