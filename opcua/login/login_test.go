@@ -145,6 +145,20 @@ func TestGuessingFromAnAddressIsDelayed(t *testing.T) {
 	u.try(t, "ada", right, "[2001:db8::ffff]:1", nil)
 }
 
+// TestGoodLoginDoesNotForgiveAnAddress logs in to an account of its own between guesses at others.
+func TestGoodLoginDoesNotForgiveAnAddress(t *testing.T) {
+	u := open(t, "ada:operator:"+adaHash(), "bob:viewer:"+cheapHash())
+	for range freeAddressFailures {
+		u.try(t, "bob", "guess", home, ErrDenied)
+		u.now = u.now.Add(maxNameDelay)
+	}
+	u.try(t, "ada", right, home, nil) // By its hash,
+	u.try(t, "ada", right, home, nil) // and from memory.
+	u.try(t, "bob", "guess", home, ErrDenied)
+	u.try(t, "ada", right, home, ErrDenied)
+	u.try(t, "ada", right, "192.0.2.2:40000", nil)
+}
+
 func TestDelaysAreBounded(t *testing.T) {
 	g, now := newGuard(1, 10*time.Second), time.Now()
 	for range 1000 {
