@@ -1,4 +1,4 @@
-# The REST form of the public API (platform.md §4).
+# The REST form of the public API (docs/api.md).
 type: google.api.Service
 config_version: 3
 http:

@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"quorate/pki"
-	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // The time-outs of HTTP connections; MaxDeadline and WriteTimeout of Limits bound the answer.
@@ -57,21 +56,6 @@ func (l *inProcessListener) Accept() (net.Conn, error) {
 	return &inProcessConn{conn}, nil
 }
 
-// handlers are the REST forms of the services.
-var handlers = []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
-	quoratev1.RegisterTopologyServiceHandler,
-	quoratev1.RegisterLeaseServiceHandler,
-	quoratev1.RegisterApplyServiceHandler,
-	quoratev1.RegisterServingServiceHandler,
-	quoratev1.RegisterMaintenanceServiceHandler,
-	quoratev1.RegisterMemberServiceHandler,
-	quoratev1.RegisterEventServiceHandler,
-	quoratev1.RegisterOverviewServiceHandler,
-	quoratev1.RegisterPartitionServiceHandler,
-	quoratev1.RegisterGateServiceHandler,
-	quoratev1.RegisterSnapshotServiceHandler,
-}
-
 // openGateway makes the HTTP server and its connection to the services.
 func (s *Server) openGateway() error {
 	limits := s.config.Limits
@@ -99,8 +83,8 @@ func (s *Server) openGateway() error {
 		runtime.WithMetadata(func(ctx context.Context, _ *http.Request) metadata.MD { return callerMetadata(ctx) }),
 		runtime.WithDisablePathLengthFallback(),
 	)
-	for _, register := range handlers {
-		if err := register(s.stopping, rest, s.gateway); err != nil {
+	for _, service := range services {
+		if err := service.gateway(s.stopping, rest, s.gateway); err != nil {
 			return fmt.Errorf("rpc: %w", err)
 		}
 	}

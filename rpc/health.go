@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -20,10 +19,10 @@ type health struct {
 	services map[string]bool
 }
 
-func newHealth(ready func() error, services []*grpc.ServiceDesc) *health {
+func newHealth(ready func() error, services []service) *health {
 	h := &health{ready: ready, services: map[string]bool{"": true}}
 	for _, service := range services {
-		h.services[service.ServiceName] = true
+		h.services[service.desc.ServiceName] = true
 	}
 	return h
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"quorate/fsm"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // requestIDKey is the metadata that carries a request id where the request has no field for it, for the audit and the log;
@@ -24,7 +25,7 @@ const requestIDKey = "x-request-id"
 // call is what the interceptors found out about a call.
 type call struct {
 	method string
-	// rule is the method's row in the table of roles, the zero one if it has none.
+	// rule is the method's access rule, the zero one if it has none.
 	rule      rule
 	caller    caller
 	requestID string
@@ -36,7 +37,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	c := &call{method: info.FullMethod, rule: rules[info.FullMethod]}
 	defer func() {
 		err = s.answer(c, err)
-		if c.rule.changes {
+		if c.rule.audited {
 			s.audit(c, request, response, err)
 		}
 	}()
@@ -50,7 +51,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	ctx, cancel := s.deadline(ctx)
 	defer cancel()
 	var news bool
-	if c.requestID, news = requestID(ctx, request, c.rule.changes); news {
+	if c.requestID, news = requestID(ctx, request, c.rule.audited); news {
 		// It fails only where there is no stream to set it on, which no caller could be told anyway.
 		_ = grpc.SetHeader(ctx, metadata.Pairs(requestIDKey, c.requestID))
 	}
@@ -146,7 +147,7 @@ func (s *Server) answer(c *call, err error) error {
 }
 
 // acquire counts a call in, among those of its kind, and returns the count, which is to be lowered at its end.
-func (s *Server) acquire(k kind) (inFlight *atomic.Int64, err error) {
+func (s *Server) acquire(k quoratev1.CallKind) (inFlight *atomic.Int64, err error) {
 	limits := &s.config.Limits
 	inFlight, limit, reason := &s.calls, limits.MaxCalls, ReasonTooManyCalls
 	switch k {
@@ -154,7 +155,7 @@ func (s *Server) acquire(k kind) (inFlight *atomic.Int64, err error) {
 		inFlight, limit, reason = &s.watches, limits.MaxWatches, ReasonTooManyWatches
 	case kindRenewal:
 		inFlight, limit, reason = &s.renewals, limits.MaxRenewals, ReasonTooManyRenewals
-	case kindQuestions:
+	case kindRequestStream:
 		inFlight, limit, reason = &s.questions, limits.MaxQuestionStreams, ReasonTooManyStreams
 	}
 	if inFlight.Add(1) > int64(limit) {

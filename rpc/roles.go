@@ -2,101 +2,41 @@ package rpc
 
 import (
 	"fmt"
+	"maps"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"quorate/pki"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// rule says who may call a method.
+// rule states who may call a method. It is the option (quorate.v1.access) of the method.
 type rule struct {
 	// role is the least that may.
 	role pki.Role
-	// changes says that the method changes something, so that each call goes into the audit trail.
-	changes bool
-	// kind is what bounds its calls.
-	kind kind
+	// audited is set if the method changes something, so that each call goes into the audit trail.
+	audited bool
+	// kind selects the limit that its calls count against.
+	kind quoratev1.CallKind
 }
 
-// kind sorts methods by how long they take for want of anything to do, so that those who wait don't keep out those who work.
-type kind int
-
 const (
-	// kindCall is a unary call, and kindWatch a stream on which the member tells what happens.
-	kindCall kind = iota
-	kindWatch
-	// kindRenewal is a unary call that waits until there is something to tell.
-	kindRenewal
-	// kindQuestions is a stream on which the caller asks and the member answers.
-	kindQuestions
+	kindWatch         = quoratev1.CallKind_CALL_KIND_WATCH
+	kindRenewal       = quoratev1.CallKind_CALL_KIND_RENEWAL
+	kindRequestStream = quoratev1.CallKind_CALL_KIND_REQUEST_STREAM
 )
 
-// rules has a row for every method that the server offers; New fails if it has not. Viewers look, operators do what
-// running a plant takes, administrators decide who is in the group.
-var rules = map[string]rule{
-	"/quorate.v1.TopologyService/GetTopology":      {role: pki.RoleViewer},
-	"/quorate.v1.TopologyService/PlanTopology":     {role: pki.RoleViewer},
-	"/quorate.v1.TopologyService/PublishTopology":  {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.TopologyService/ListGenerations":  {role: pki.RoleViewer},
-	"/quorate.v1.TopologyService/DiffTopology":     {role: pki.RoleViewer},
-	"/quorate.v1.TopologyService/RollbackTopology": {role: pki.RoleOperator, changes: true},
+// roles maps the roles of the protocol to those of certificates. Any other is pki.RoleNone.
+var roles = map[quoratev1.Role]pki.Role{
+	quoratev1.Role_ROLE_VIEWER:        pki.RoleViewer,
+	quoratev1.Role_ROLE_OPERATOR:      pki.RoleOperator,
+	quoratev1.Role_ROLE_ADMINISTRATOR: pki.RoleAdministrator,
+}
 
-	"/quorate.v1.LeaseService/BeginLease": {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.LeaseService/EndLease":   {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.LeaseService/ListLeases": {role: pki.RoleViewer},
-
-	"/quorate.v1.ApplyService/GetApplyStatus": {role: pki.RoleViewer},
-	"/quorate.v1.ApplyService/ResumeApply":    {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.ApplyService/RollbackApply":  {role: pki.RoleOperator, changes: true},
-
-	"/quorate.v1.ServingService/ListServing":      {role: pki.RoleViewer},
-	"/quorate.v1.ServingService/ListLevelChanges": {role: pki.RoleViewer},
-
-	"/quorate.v1.MaintenanceService/SetMaintenance":  {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.MaintenanceService/ListMaintenance": {role: pki.RoleViewer},
-
-	"/quorate.v1.MemberService/ListMembers":        {role: pki.RoleViewer},
-	"/quorate.v1.MemberService/TransferLeadership": {role: pki.RoleAdministrator, changes: true},
-	"/quorate.v1.MemberService/AddLearner":         {role: pki.RoleAdministrator, changes: true},
-	"/quorate.v1.MemberService/InitGroup":          {role: pki.RoleAdministrator, changes: true},
-	"/quorate.v1.MemberService/ReplaceMember":      {role: pki.RoleAdministrator, changes: true},
-	"/quorate.v1.MemberService/PromoteMember":      {role: pki.RoleAdministrator, changes: true},
-	"/quorate.v1.MemberService/RemoveMember":       {role: pki.RoleAdministrator, changes: true},
-
-	"/quorate.v1.EventService/ListEvents": {role: pki.RoleViewer},
-
-	"/quorate.v1.OverviewService/GetOverview": {role: pki.RoleViewer},
-	"/quorate.v1.EventService/WatchEvents":    {role: pki.RoleViewer, kind: kindWatch},
-
-	"/quorate.v1.PartitionService/CreatePartitions":     {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/SetPlacement":         {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/DeletePartition":      {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/GetPartition":         {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/ListPartitions":       {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/ListMigrations":       {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/ListPlacements":       {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/Resolve":              {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/StreamResolve":        {role: pki.RoleViewer, kind: kindQuestions},
-	"/quorate.v1.PartitionService/BeginMigration":       {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/ReportMigration":      {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/CutoverMigration":     {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/CompleteMigration":    {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/AbortMigration":       {role: pki.RoleOperator, changes: true},
-	"/quorate.v1.PartitionService/GetPartitionSettings": {role: pki.RoleViewer},
-	"/quorate.v1.PartitionService/SetPartitionSettings": {role: pki.RoleAdministrator, changes: true},
-
-	// An instance stands for itself: its session is the right to renew and to leave. To remove another one takes an operator (gate.go).
-	"/quorate.v1.GateService/CheckGate":        {role: pki.RoleViewer},
-	"/quorate.v1.GateService/CheckGates":       {role: pki.RoleViewer},
-	"/quorate.v1.GateService/StreamGates":      {role: pki.RoleViewer, kind: kindQuestions},
-	"/quorate.v1.GateService/RegisterInstance": {role: pki.RoleViewer, changes: true},
-	"/quorate.v1.GateService/RenewGate":        {role: pki.RoleViewer, kind: kindRenewal},
-	"/quorate.v1.GateService/RemoveInstance":   {role: pki.RoleViewer, changes: true},
-	"/quorate.v1.GateService/ListInstances":    {role: pki.RoleViewer},
-
-	// A snapshot holds the sessions of instances.
-	"/quorate.v1.SnapshotService/SaveSnapshot": {role: pki.RoleAdministrator, kind: kindWatch},
-
+// thirdPartyRules are the rules of the services whose proto files are not Quorate's.
+var thirdPartyRules = map[string]rule{
 	"/grpc.health.v1.Health/Check": {role: pki.RoleViewer},
 	"/grpc.health.v1.Health/List":  {role: pki.RoleViewer},
 	"/grpc.health.v1.Health/Watch": {role: pki.RoleViewer, kind: kindWatch},
@@ -114,38 +54,62 @@ var rules = map[string]rule{
 	"/grpc.channelz.v1.Channelz/GetSocket":        {role: pki.RoleAdministrator},
 }
 
-// checkRules fails if a method of the server has no row, or a row no method: a table that is wrong is found at the start
-// and not by a caller.
-func checkRules(services map[string]grpc.ServiceInfo) error {
+// rules holds the rule of every method that has one, by the method's full name.
+var rules = rulesOf(methodsOf(services))
+
+// rulesOf reads the option of each method, and adds the third-party rules. A method whose option is
+// missing or names no role gets no rule.
+func rulesOf(methods []protoreflect.MethodDescriptor) map[string]rule {
+	all := maps.Clone(thirdPartyRules)
+	for _, method := range methods {
+		access := proto.GetExtension(method.Options(), quoratev1.E_Access).(*quoratev1.Access)
+		if role, ok := roles[access.GetRole()]; ok {
+			all[fullName(method)] = rule{role: role, audited: access.GetAudited(), kind: access.GetKind()}
+		}
+	}
+	return all
+}
+
+// fullName is the name by which gRPC calls a method.
+func fullName(method protoreflect.MethodDescriptor) string {
+	return fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name())
+}
+
+// checkRules fails if a method of the server has no rule or one that does not fit it, or if a rule
+// has no method, so that the mistake is found at the start and not by a caller.
+func checkRules(rules map[string]rule, services map[string]grpc.ServiceInfo) error {
 	offered := make(map[string]bool)
 	for service, info := range services {
 		for _, method := range info.Methods {
 			name := "/" + service + "/" + method.Name
 			r, ok := rules[name]
-			if !ok {
-				return fmt.Errorf("rpc: method %s has no row in the role table", name)
-			}
-			if streams := r.kind == kindWatch || r.kind == kindQuestions; streams != method.IsServerStream {
+			switch streams := r.kind == kindWatch || r.kind == kindRequestStream; {
+			case !ok:
+				return fmt.Errorf("rpc: method %s has no role: it needs the option (quorate.v1.access)", name)
+			case streams != method.IsServerStream:
 				return fmt.Errorf("rpc: method %s is bounded like one of another kind", name)
+			case r.audited && (method.IsServerStream || method.IsClientStream):
+				return fmt.Errorf("rpc: method %s streams, and only unary calls are audited", name)
 			}
 			offered[name] = true
 		}
 	}
 	for name := range rules {
 		if !offered[name] {
-			return fmt.Errorf("rpc: the role table has a row for %s, which is not offered", name)
+			return fmt.Errorf("rpc: there is a rule for %s, which is not offered", name)
 		}
 	}
 	return nil
 }
 
-// May tells whether a role may call a method, by its full name: what the web page offers is decided by the table that decides what is allowed.
+// May reports whether a role may call a method, by its full name, so that the web page offers
+// exactly what is allowed.
 func May(role pki.Role, method string) bool {
 	r, ok := rules[method]
 	return ok && role >= r.role
 }
 
-// authorize refuses a caller whose role is too low. A method without a row is refused to all.
+// authorize refuses a caller whose role is too low. A method without a rule is refused to all.
 func (c *call) authorize() error {
 	if c.rule.role != pki.RoleNone && c.caller.role >= c.rule.role {
 		return nil

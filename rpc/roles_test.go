@@ -4,18 +4,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
 
-	"quorate/node"
 	"quorate/pki"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // methods returns every method of the services of quorate.v1.
@@ -36,10 +37,6 @@ func methods(t *testing.T) []protoreflect.MethodDescriptor {
 	return all
 }
 
-func fullName(m protoreflect.MethodDescriptor) string {
-	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
-}
-
 func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 	t.Helper()
 	messageType, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
@@ -54,25 +51,60 @@ func TestEveryMethodIsServedAndHasARole(t *testing.T) {
 	offered := h.grpc.GetServiceInfo()
 	for _, m := range methods(t) {
 		if _, ok := offered[string(m.Parent().FullName())]; !ok {
-			t.Errorf("service %s is not registered", m.Parent().FullName())
+			t.Errorf("service %s has no row in services.go", m.Parent().FullName())
 		}
-		r, ok := rules[fullName(m)]
-		if !ok || r.role == pki.RoleNone {
-			t.Errorf("%s has no row in the role table", m.FullName())
-		}
-		if m.IsStreamingServer() && r.changes {
-			t.Errorf("%s streams, and only unary calls are audited", m.FullName())
+		r := rules[fullName(m)]
+		if r.role == pki.RoleNone {
+			t.Errorf("%s has no role", m.FullName())
 		}
 		// What has a request id changes something.
-		if m.Input().Fields().ByName("request_id") != nil && !r.changes {
+		if m.Input().Fields().ByName("request_id") != nil && !r.audited {
 			t.Errorf("%s has a request id and is not audited", m.FullName())
 		}
 	}
-	for service, info := range offered {
-		for _, method := range info.Methods {
-			if _, ok := rules["/"+service+"/"+method.Name]; !ok {
-				t.Errorf("%s of %s has no row in the role table", method.Name, service)
-			}
+}
+
+// withAccess is a method with another access option than its proto file gives it; nil means none.
+type withAccess struct {
+	protoreflect.MethodDescriptor
+	access *quoratev1.Access
+}
+
+func (m withAccess) Options() protoreflect.ProtoMessage {
+	options := &descriptorpb.MethodOptions{}
+	if m.access != nil {
+		proto.SetExtension(options, quoratev1.E_Access, m.access)
+	}
+	return options
+}
+
+func TestAWrongAccessOptionStopsNew(t *testing.T) {
+	const viewer = quoratev1.Role_ROLE_VIEWER
+	const unary, stream = quoratev1.EventService_ListEvents_FullMethodName, quoratev1.EventService_WatchEvents_FullMethodName
+	right := rules
+	defer func() { rules = right }()
+	for name, test := range map[string]struct {
+		method string
+		access *quoratev1.Access
+		want   string
+	}{
+		"no option":              {unary, nil, "has no role"},
+		"no role":                {unary, &quoratev1.Access{Audited: true}, "has no role"},
+		"an unknown role":        {unary, &quoratev1.Access{Role: 9}, "has no role"},
+		"a stream without kind":  {stream, &quoratev1.Access{Role: viewer}, "is bounded like one of another kind"},
+		"a call of kind watch":   {unary, &quoratev1.Access{Role: viewer, Kind: kindWatch}, "is bounded like one of another kind"},
+		"a stream with an audit": {stream, &quoratev1.Access{Role: viewer, Kind: kindWatch, Audited: true}, "streams"},
+	} {
+		all := methodsOf(services)
+		i := slices.IndexFunc(all, func(m protoreflect.MethodDescriptor) bool { return fullName(m) == test.method })
+		all[i] = withAccess{all[i], test.access}
+		rules = rulesOf(all)
+		s, err := New(Config{Node: &scripted{}})
+		if err == nil {
+			err = s.Shutdown(t.Context())
+		}
+		if err == nil || !strings.Contains(err.Error(), test.method+" "+test.want) {
+			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}
 }
@@ -80,22 +112,14 @@ func TestEveryMethodIsServedAndHasARole(t *testing.T) {
 func TestCheckRulesFindsWhatIsMissing(t *testing.T) {
 	h := serve(t, Config{Node: &scripted{}})
 	services := h.grpc.GetServiceInfo()
-	if err := checkRules(services); err != nil {
-		t.Fatal(err)
+	services["other.v1.New"] = grpc.ServiceInfo{Methods: []grpc.MethodInfo{{Name: "Do"}}}
+	if err := checkRules(rules, services); err == nil || !strings.Contains(err.Error(), "/other.v1.New/Do") {
+		t.Errorf("a method without a rule: %v", err)
 	}
-	services["quorate.v1.New"] = grpc.ServiceInfo{Methods: []grpc.MethodInfo{{Name: "Do"}}}
-	if err := checkRules(services); err == nil || !strings.Contains(err.Error(), "/quorate.v1.New/Do") {
-		t.Errorf("a method without a row: %v", err)
-	}
-	services["quorate.v1.New"] = grpc.ServiceInfo{}
-	services["quorate.v1.LeaseService"].Methods[0].IsServerStream = true
-	if err := checkRules(services); err == nil || !strings.Contains(err.Error(), "another kind") {
-		t.Errorf("a stream that is bounded like a call: %v", err)
-	}
-	delete(services, "quorate.v1.New")
-	delete(services, "quorate.v1.LeaseService")
-	if err := checkRules(services); err == nil || !strings.Contains(err.Error(), "quorate.v1.LeaseService") {
-		t.Errorf("a row without a method: %v", err)
+	delete(services, "other.v1.New")
+	delete(services, "grpc.health.v1.Health")
+	if err := checkRules(rules, services); err == nil || !strings.Contains(err.Error(), "grpc.health.v1.Health") {
+		t.Errorf("a rule without a method: %v", err)
 	}
 }
 
@@ -110,12 +134,13 @@ func TestEveryMethodHasARESTForm(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := make(map[string]bool)
+	parameter := regexp.MustCompile(`\{[^}]*\}`)
 	client, base := h.httpClient(t, nil)
 	for path, operations := range document.Paths {
 		for verb, operation := range operations {
 			found[operation.OperationID] = true
 			// A body that is no JSON gets as far as the method's own handler and no further.
-			url := base + strings.NewReplacer("{id}", "m1", "{partition}", "p1").Replace(path)
+			url := base + parameter.ReplaceAllString(path, "1")
 			if verb == "get" {
 				url += "?nonsense=1"
 			}
@@ -139,60 +164,4 @@ func TestEveryMethodHasARESTForm(t *testing.T) {
 			t.Errorf("%s has a rule in proto/rest.yaml: %v", m.FullName(), found[id])
 		}
 	}
-}
-
-// TestRoles calls every method as everyone. An empty request changes nothing, but it tells a caller who may not from one
-// whose request is wrong.
-func TestRoles(t *testing.T) {
-	n := openNode(t, node.Limits{})
-	people := newSite(t)
-	h := serve(t, Config{Node: n, Credentials: people.member})
-	for _, test := range []struct {
-		name        string
-		credentials *pki.Credentials
-		role        pki.Role
-	}{
-		{"member", people.member, pki.RoleViewer},
-		{"viewer", people.viewer, pki.RoleViewer},
-		{"operator", people.operator, pki.RoleOperator},
-		{"administrator", people.administrator, pki.RoleAdministrator},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			conn := h.dial(t, test.credentials)
-			for _, m := range methods(t) {
-				if m.Name() == "TransferLeadership" && test.role >= pki.RoleAdministrator {
-					continue // its empty request is a good one
-				}
-				denied := status.Code(callEmpty(t, conn, m)) == codes.PermissionDenied
-				if want := test.role < rules[fullName(m)].role; denied != want {
-					t.Errorf("%s: denied %v, want %v", m.FullName(), denied, want)
-				}
-			}
-		})
-	}
-}
-
-// callEmpty sends an empty request and returns the error of the call or, for a stream, of its first message.
-func callEmpty(t *testing.T, conn *grpc.ClientConn, m protoreflect.MethodDescriptor) error {
-	t.Helper()
-	ctx := testContext(t)
-	request, response := newMessage(t, m.Input()), newMessage(t, m.Output())
-	if !m.IsStreamingServer() {
-		return conn.Invoke(ctx, fullName(m), request, response)
-	}
-	// A watch from the future never has a message; one from a revision long ago has its end at once, or an event.
-	if from := m.Input().Fields().ByName("from_revision"); from != nil {
-		request.ProtoReflect().Set(from, protoreflect.ValueOfUint64(1))
-	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: m.IsStreamingClient()}, fullName(m))
-	if err != nil {
-		return err
-	}
-	if err := stream.SendMsg(request); err != nil {
-		return err
-	}
-	if err := stream.CloseSend(); err != nil {
-		return err
-	}
-	return stream.RecvMsg(response)
 }

@@ -1,13 +1,18 @@
-// Package rpc is the one door to the group: the gRPC services of quorate.v1 and the same as REST.
+// Package rpc is the one way into the group: the gRPC services of quorate.v1, and the same as REST.
 //
-// A call goes through one chain of interceptors (interceptors.go) before a service sees it: recovery from panics, a bound
-// on what is in flight of its kind, a deadline, who asks (identity.go), the audit of changes (audit.go), what that role may do
-// (roles.go), and validation of every field that the protocol constrains (validate.go). Nothing is proposed before all
-// of them agree. The services, one file for each noun, then turn requests into commands for the log or read a view of
-// the state; they return plain errors, and errors.go alone decides what those are called in gRPC.
+// A service is one file here and one row in services.go. Who may call a method, and whether its
+// calls are audited, is the option (quorate.v1.access) of the method in its proto file.
 //
-// A caller who asks much may do so on a stream (questions.go), where all that waits is read for together. One who waits for news, such as an instance for
-// its next gate lease, is counted apart, so that those who wait keep out nobody who works.
+// A call goes through one chain of interceptors (interceptors.go) before a service sees it:
+// recovery from panics, a bound on the calls of its kind in flight, a deadline, authentication
+// (identity.go), the audit of changes (audit.go), authorization (roles.go), and validation of every
+// field that the protocol constrains (validate.go). Nothing is proposed before all of them agree.
+// The services then turn requests into commands for the log or read a view of the state; they
+// return plain errors, and errors.go alone maps those to gRPC statuses.
+//
+// A caller with many requests may send them on a stream (request_stream.go), where those that wait
+// together share one read. Calls that wait for news, such as an instance's for its next gate lease,
+// are counted apart, so that they do not keep out calls that work.
 //
 // REST (gateway.go) has no way of its own into the group. It calls the same services over a connection inside the
 // process, on which the caller's identity travels with the call. The server believes such a word only on that

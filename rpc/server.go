@@ -38,21 +38,6 @@ const (
 // streamWorkers is how many goroutines wait for calls, with stacks that have grown to what a call takes. Where more are in flight, each gets one of its own.
 const streamWorkers = 512
 
-// services are those of quorate.v1, in the order of the protocol.
-var services = []*grpc.ServiceDesc{
-	&quoratev1.TopologyService_ServiceDesc,
-	&quoratev1.LeaseService_ServiceDesc,
-	&quoratev1.ApplyService_ServiceDesc,
-	&quoratev1.ServingService_ServiceDesc,
-	&quoratev1.MaintenanceService_ServiceDesc,
-	&quoratev1.MemberService_ServiceDesc,
-	&quoratev1.EventService_ServiceDesc,
-	&quoratev1.OverviewService_ServiceDesc,
-	&quoratev1.PartitionService_ServiceDesc,
-	&quoratev1.GateService_ServiceDesc,
-	&quoratev1.SnapshotService_ServiceDesc,
-}
-
 // Server serves one member's gRPC and HTTP listeners. Make it with New and end it with Shutdown.
 type Server struct {
 	config    Config
@@ -87,7 +72,7 @@ func New(config Config) (*Server, error) {
 		return nil, err
 	}
 	s.grpc, s.inside = s.newGRPC(s.config.Limits.MaxStreams), s.newGRPC(math.MaxUint32)
-	err = checkRules(s.grpc.GetServiceInfo())
+	err = checkRules(rules, s.grpc.GetServiceInfo())
 	if err == nil {
 		err = s.openGateway()
 	}
@@ -130,17 +115,9 @@ func (s *Server) newGRPC(streams uint32) *grpc.Server {
 		grpc.UnaryInterceptor(s.unary),
 		grpc.StreamInterceptor(s.stream),
 	)
-	quoratev1.RegisterTopologyServiceServer(server, &topologyService{server: s})
-	quoratev1.RegisterLeaseServiceServer(server, &leaseService{server: s})
-	quoratev1.RegisterApplyServiceServer(server, &applyService{server: s})
-	quoratev1.RegisterServingServiceServer(server, &servingService{server: s})
-	quoratev1.RegisterMaintenanceServiceServer(server, &maintenanceService{server: s})
-	quoratev1.RegisterMemberServiceServer(server, &memberService{server: s})
-	quoratev1.RegisterEventServiceServer(server, &eventService{server: s})
-	quoratev1.RegisterOverviewServiceServer(server, &overviewService{server: s})
-	quoratev1.RegisterPartitionServiceServer(server, &partitionService{server: s})
-	quoratev1.RegisterGateServiceServer(server, &gateService{server: s})
-	quoratev1.RegisterSnapshotServiceServer(server, &snapshotService{server: s})
+	for _, service := range services {
+		server.RegisterService(service.desc, service.implement(s))
+	}
 	healthpb.RegisterHealthServer(server, newHealth(s.ready, services))
 	reflection.Register(server)
 	channelz.RegisterChannelzServiceToServer(server)

@@ -4,10 +4,8 @@ import (
 	"fmt"
 
 	"buf.build/go/protovalidate"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -15,17 +13,10 @@ import (
 
 // newValidator compiles the rules of every request of the given services, so that no call waits for it and a rule that
 // doesn't compile is found at the start. Messages of other services are not validated.
-func newValidator(services []*grpc.ServiceDesc) (protovalidate.Validator, error) {
+func newValidator(services []service) (protovalidate.Validator, error) {
 	var requests []protoreflect.MessageDescriptor
-	for _, service := range services {
-		descriptor, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service.ServiceName))
-		if err != nil {
-			return nil, fmt.Errorf("rpc: %w", err)
-		}
-		methods := descriptor.(protoreflect.ServiceDescriptor).Methods()
-		for i := range methods.Len() {
-			requests = append(requests, methods.Get(i).Input())
-		}
+	for _, method := range methodsOf(services) {
+		requests = append(requests, method.Input())
 	}
 	validator, err := protovalidate.New(protovalidate.WithMessageDescriptors(requests...), protovalidate.WithDisableLazy())
 	if err != nil {

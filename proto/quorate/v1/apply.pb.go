@@ -668,7 +668,7 @@ var File_quorate_v1_apply_proto protoreflect.FileDescriptor
 const file_quorate_v1_apply_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/apply.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x19quorate/v1/topology.proto\"\xda\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x19quorate/v1/topology.proto\"\xda\x01\n" +
 	"\aRollout\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12\x1e\n" +
 	"\n" +
@@ -723,11 +723,11 @@ const file_quorate_v1_apply_proto_rawDesc = "" +
 	"\x13APPLY_STATE_PENDING\x10\x01\x12\x18\n" +
 	"\x14APPLY_STATE_APPLYING\x10\x02\x12\x17\n" +
 	"\x13APPLY_STATE_APPLIED\x10\x03\x12\x16\n" +
-	"\x12APPLY_STATE_FAILED\x10\x042\x8d\x02\n" +
-	"\fApplyService\x12W\n" +
-	"\x0eGetApplyStatus\x12!.quorate.v1.GetApplyStatusRequest\x1a\".quorate.v1.GetApplyStatusResponse\x12N\n" +
-	"\vResumeApply\x12\x1e.quorate.v1.ResumeApplyRequest\x1a\x1f.quorate.v1.ResumeApplyResponse\x12T\n" +
-	"\rRollbackApply\x12 .quorate.v1.RollbackApplyRequest\x1a!.quorate.v1.RollbackApplyResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"\x12APPLY_STATE_FAILED\x10\x042\xa9\x02\n" +
+	"\fApplyService\x12_\n" +
+	"\x0eGetApplyStatus\x12!.quorate.v1.GetApplyStatusRequest\x1a\".quorate.v1.GetApplyStatusResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12X\n" +
+	"\vResumeApply\x12\x1e.quorate.v1.ResumeApplyRequest\x1a\x1f.quorate.v1.ResumeApplyResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12^\n" +
+	"\rRollbackApply\x12 .quorate.v1.RollbackApplyRequest\x1a!.quorate.v1.RollbackApplyResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_apply_proto_rawDescOnce sync.Once
@@ -793,6 +793,7 @@ func file_quorate_v1_apply_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_topology_proto_init()
 	file_quorate_v1_apply_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}

@@ -28,7 +28,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ApplyService shows and steers how a published generation is applied: in each set to one server after the other (redundancy.md §6).
+// ApplyService shows and steers how a published generation is applied: in each set to one server
+// after the other (docs/redundancy.md).
 type ApplyServiceClient interface {
 	// GetApplyStatus returns the roll-out of each set.
 	GetApplyStatus(ctx context.Context, in *GetApplyStatusRequest, opts ...grpc.CallOption) (*GetApplyStatusResponse, error)
@@ -80,7 +81,8 @@ func (c *applyServiceClient) RollbackApply(ctx context.Context, in *RollbackAppl
 // All implementations must embed UnimplementedApplyServiceServer
 // for forward compatibility.
 //
-// ApplyService shows and steers how a published generation is applied: in each set to one server after the other (redundancy.md §6).
+// ApplyService shows and steers how a published generation is applied: in each set to one server
+// after the other (docs/redundancy.md).
 type ApplyServiceServer interface {
 	// GetApplyStatus returns the roll-out of each set.
 	GetApplyStatus(context.Context, *GetApplyStatusRequest) (*GetApplyStatusResponse, error)

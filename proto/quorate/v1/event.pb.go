@@ -779,7 +779,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcf\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcf\n" +
 	"\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
@@ -842,11 +842,11 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x03(\v2\x11.quorate.v1.EventR\x06events\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12\x1d\n" +
 	"\n" +
-	"known_from\x18\x04 \x01(\x04R\tknownFrom2\xad\x01\n" +
-	"\fEventService\x12P\n" +
-	"\vWatchEvents\x12\x1e.quorate.v1.WatchEventsRequest\x1a\x1f.quorate.v1.WatchEventsResponse0\x01\x12K\n" +
+	"known_from\x18\x04 \x01(\x04R\tknownFrom2\xbf\x01\n" +
+	"\fEventService\x12Z\n" +
+	"\vWatchEvents\x12\x1e.quorate.v1.WatchEventsRequest\x1a\x1f.quorate.v1.WatchEventsResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x010\x01\x12S\n" +
 	"\n" +
-	"ListEvents\x12\x1d.quorate.v1.ListEventsRequest\x1a\x1e.quorate.v1.ListEventsResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"ListEvents\x12\x1d.quorate.v1.ListEventsRequest\x1a\x1e.quorate.v1.ListEventsResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_event_proto_rawDescOnce sync.Once
@@ -930,6 +930,7 @@ func file_quorate_v1_event_proto_init() {
 	file_quorate_v1_header_proto_init()
 	file_quorate_v1_lease_proto_init()
 	file_quorate_v1_maintenance_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
 	file_quorate_v1_topology_proto_init()

@@ -1220,7 +1220,7 @@ var File_quorate_v1_gate_proto protoreflect.FileDescriptor
 const file_quorate_v1_gate_proto_rawDesc = "" +
 	"\n" +
 	"\x15quorate/v1/gate.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\"J\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\"J\n" +
 	"\tGateCheck\x12'\n" +
 	"\tpartition\x18\x01 \x01(\tB\t\xbaH\x06r\x04\x10\x01(@R\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xa5\x01\n" +
@@ -1301,16 +1301,16 @@ const file_quorate_v1_gate_proto_rawDesc = "" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"\x7f\n" +
 	"\x15ListInstancesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x122\n" +
-	"\tinstances\x18\x02 \x03(\v2\x14.quorate.v1.InstanceR\tinstances2\xd0\x04\n" +
-	"\vGateService\x12H\n" +
-	"\tCheckGate\x12\x1c.quorate.v1.CheckGateRequest\x1a\x1d.quorate.v1.CheckGateResponse\x12K\n" +
+	"\tinstances\x18\x02 \x03(\v2\x14.quorate.v1.InstanceR\tinstances2\x90\x05\n" +
+	"\vGateService\x12P\n" +
+	"\tCheckGate\x12\x1c.quorate.v1.CheckGateRequest\x1a\x1d.quorate.v1.CheckGateResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12S\n" +
 	"\n" +
-	"CheckGates\x12\x1d.quorate.v1.CheckGatesRequest\x1a\x1e.quorate.v1.CheckGatesResponse\x12R\n" +
-	"\vStreamGates\x12\x1e.quorate.v1.StreamGatesRequest\x1a\x1f.quorate.v1.StreamGatesResponse(\x010\x01\x12]\n" +
-	"\x10RegisterInstance\x12#.quorate.v1.RegisterInstanceRequest\x1a$.quorate.v1.RegisterInstanceResponse\x12H\n" +
-	"\tRenewGate\x12\x1c.quorate.v1.RenewGateRequest\x1a\x1d.quorate.v1.RenewGateResponse\x12W\n" +
-	"\x0eRemoveInstance\x12!.quorate.v1.RemoveInstanceRequest\x1a\".quorate.v1.RemoveInstanceResponse\x12T\n" +
-	"\rListInstances\x12 .quorate.v1.ListInstancesRequest\x1a!.quorate.v1.ListInstancesResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"CheckGates\x12\x1d.quorate.v1.CheckGatesRequest\x1a\x1e.quorate.v1.CheckGatesResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12\\\n" +
+	"\vStreamGates\x12\x1e.quorate.v1.StreamGatesRequest\x1a\x1f.quorate.v1.StreamGatesResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x03(\x010\x01\x12g\n" +
+	"\x10RegisterInstance\x12#.quorate.v1.RegisterInstanceRequest\x1a$.quorate.v1.RegisterInstanceResponse\"\b\x8a\xb5\x18\x04\b\x01\x10\x01\x12R\n" +
+	"\tRenewGate\x12\x1c.quorate.v1.RenewGateRequest\x1a\x1d.quorate.v1.RenewGateResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x02\x12a\n" +
+	"\x0eRemoveInstance\x12!.quorate.v1.RemoveInstanceRequest\x1a\".quorate.v1.RemoveInstanceResponse\"\b\x8a\xb5\x18\x04\b\x01\x10\x01\x12\\\n" +
+	"\rListInstances\x12 .quorate.v1.ListInstancesRequest\x1a!.quorate.v1.ListInstancesResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_gate_proto_rawDescOnce sync.Once
@@ -1406,6 +1406,7 @@ func file_quorate_v1_gate_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_partition_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -33,7 +33,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // GateService answers "may I write to this partition now, and where": to whoever asks each time, and to instances that hold a gate lease and
-// answer from memory (partitions.md §2).
+// answer from memory (docs/partitions.md).
 //
 // A gate check is made with the epoch that the caller resolved. It passes only if that is the current one and the phase is not CUTOVER. A check that
 // passed says nothing of how long the write takes; for that there is the drain barrier, which has to be longer.
@@ -50,7 +50,8 @@ type GateServiceClient interface {
 	// RenewGate asks for a gate lease. It is answered when the instance has something to learn, or after a quarter of gate_ttl; at once, where the call's
 	// deadline does not leave as much. It takes gate_ttl at most, whatever the deadline: a lease that comes later is over.
 	RenewGate(ctx context.Context, in *RenewGateRequest, opts ...grpc.CallOption) (*RenewGateResponse, error)
-	// RemoveInstance takes an instance from the list.
+	// RemoveInstance takes an instance from the list. Its session is the right to do so; without the
+	// session it takes an operator.
 	RemoveInstance(ctx context.Context, in *RemoveInstanceRequest, opts ...grpc.CallOption) (*RemoveInstanceResponse, error)
 	// ListInstances returns the registered instances.
 	ListInstances(ctx context.Context, in *ListInstancesRequest, opts ...grpc.CallOption) (*ListInstancesResponse, error)
@@ -142,7 +143,7 @@ func (c *gateServiceClient) ListInstances(ctx context.Context, in *ListInstances
 // for forward compatibility.
 //
 // GateService answers "may I write to this partition now, and where": to whoever asks each time, and to instances that hold a gate lease and
-// answer from memory (partitions.md §2).
+// answer from memory (docs/partitions.md).
 //
 // A gate check is made with the epoch that the caller resolved. It passes only if that is the current one and the phase is not CUTOVER. A check that
 // passed says nothing of how long the write takes; for that there is the drain barrier, which has to be longer.
@@ -159,7 +160,8 @@ type GateServiceServer interface {
 	// RenewGate asks for a gate lease. It is answered when the instance has something to learn, or after a quarter of gate_ttl; at once, where the call's
 	// deadline does not leave as much. It takes gate_ttl at most, whatever the deadline: a lease that comes later is over.
 	RenewGate(context.Context, *RenewGateRequest) (*RenewGateResponse, error)
-	// RemoveInstance takes an instance from the list.
+	// RemoveInstance takes an instance from the list. Its session is the right to do so; without the
+	// session it takes an operator.
 	RemoveInstance(context.Context, *RemoveInstanceRequest) (*RemoveInstanceResponse, error)
 	// ListInstances returns the registered instances.
 	ListInstances(context.Context, *ListInstancesRequest) (*ListInstancesResponse, error)

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Consistency says how fresh a read must be (platform.md §3).
+// Consistency says how fresh a read must be (docs/api.md).
 type Consistency int32
 
 const (

@@ -659,7 +659,7 @@ var File_quorate_v1_lease_proto protoreflect.FileDescriptor
 const file_quorate_v1_lease_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/lease.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\"p\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"p\n" +
 	"\bLeaseKey\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -717,13 +717,13 @@ const file_quorate_v1_lease_proto_rawDesc = "" +
 	"\x17LEASE_STATE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10LEASE_STATE_OPEN\x10\x01\x12\x15\n" +
 	"\x11LEASE_STATE_ENDED\x10\x02\x12\x19\n" +
-	"\x15LEASE_STATE_ABANDONED\x10\x032\xef\x01\n" +
-	"\fLeaseService\x12K\n" +
+	"\x15LEASE_STATE_ABANDONED\x10\x032\x8b\x02\n" +
+	"\fLeaseService\x12U\n" +
 	"\n" +
-	"BeginLease\x12\x1d.quorate.v1.BeginLeaseRequest\x1a\x1e.quorate.v1.BeginLeaseResponse\x12E\n" +
-	"\bEndLease\x12\x1b.quorate.v1.EndLeaseRequest\x1a\x1c.quorate.v1.EndLeaseResponse\x12K\n" +
+	"BeginLease\x12\x1d.quorate.v1.BeginLeaseRequest\x1a\x1e.quorate.v1.BeginLeaseResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12O\n" +
+	"\bEndLease\x12\x1b.quorate.v1.EndLeaseRequest\x1a\x1c.quorate.v1.EndLeaseResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12S\n" +
 	"\n" +
-	"ListLeases\x12\x1d.quorate.v1.ListLeasesRequest\x1a\x1e.quorate.v1.ListLeasesResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"ListLeases\x12\x1d.quorate.v1.ListLeasesRequest\x1a\x1e.quorate.v1.ListLeasesResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_lease_proto_rawDescOnce sync.Once
@@ -789,6 +789,7 @@ func file_quorate_v1_lease_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -28,7 +28,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// LeaseService holds apply leases: the replicated right of a server to be mid-apply (redundancy.md §6).
+// LeaseService holds apply leases: the replicated right of a server to be mid-apply
+// (docs/redundancy.md).
 type LeaseServiceClient interface {
 	// BeginLease opens an apply lease, or one more window of a lease that is open.
 	BeginLease(ctx context.Context, in *BeginLeaseRequest, opts ...grpc.CallOption) (*BeginLeaseResponse, error)
@@ -80,7 +81,8 @@ func (c *leaseServiceClient) ListLeases(ctx context.Context, in *ListLeasesReque
 // All implementations must embed UnimplementedLeaseServiceServer
 // for forward compatibility.
 //
-// LeaseService holds apply leases: the replicated right of a server to be mid-apply (redundancy.md §6).
+// LeaseService holds apply leases: the replicated right of a server to be mid-apply
+// (docs/redundancy.md).
 type LeaseServiceServer interface {
 	// BeginLease opens an apply lease, or one more window of a lease that is open.
 	BeginLease(context.Context, *BeginLeaseRequest) (*BeginLeaseResponse, error)

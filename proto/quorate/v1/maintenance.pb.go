@@ -338,7 +338,7 @@ var File_quorate_v1_maintenance_proto protoreflect.FileDescriptor
 const file_quorate_v1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"\x1cquorate/v1/maintenance.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\"\xf7\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xf7\x01\n" +
 	"\vMaintenance\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x16\n" +
@@ -360,10 +360,10 @@ const file_quorate_v1_maintenance_proto_rawDesc = "" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"\x88\x01\n" +
 	"\x17ListMaintenanceResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x129\n" +
-	"\vmaintenance\x18\x02 \x03(\v2\x17.quorate.v1.MaintenanceR\vmaintenance2\xc9\x01\n" +
-	"\x12MaintenanceService\x12W\n" +
-	"\x0eSetMaintenance\x12!.quorate.v1.SetMaintenanceRequest\x1a\".quorate.v1.SetMaintenanceResponse\x12Z\n" +
-	"\x0fListMaintenance\x12\".quorate.v1.ListMaintenanceRequest\x1a#.quorate.v1.ListMaintenanceResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"\vmaintenance\x18\x02 \x03(\v2\x17.quorate.v1.MaintenanceR\vmaintenance2\xdb\x01\n" +
+	"\x12MaintenanceService\x12a\n" +
+	"\x0eSetMaintenance\x12!.quorate.v1.SetMaintenanceRequest\x1a\".quorate.v1.SetMaintenanceResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12b\n" +
+	"\x0fListMaintenance\x12\".quorate.v1.ListMaintenanceRequest\x1a#.quorate.v1.ListMaintenanceResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_maintenance_proto_rawDescOnce sync.Once
@@ -416,6 +416,7 @@ func file_quorate_v1_maintenance_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -27,7 +27,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MaintenanceService declares that a server is in maintenance: the only cause of ServiceLevel 0 (redundancy.md §2).
+// MaintenanceService declares that a server is in maintenance: the only cause of ServiceLevel 0
+// (docs/redundancy.md).
 type MaintenanceServiceClient interface {
 	// SetMaintenance declares or withdraws it. Repeating it is not an error.
 	SetMaintenance(ctx context.Context, in *SetMaintenanceRequest, opts ...grpc.CallOption) (*SetMaintenanceResponse, error)
@@ -67,7 +68,8 @@ func (c *maintenanceServiceClient) ListMaintenance(ctx context.Context, in *List
 // All implementations must embed UnimplementedMaintenanceServiceServer
 // for forward compatibility.
 //
-// MaintenanceService declares that a server is in maintenance: the only cause of ServiceLevel 0 (redundancy.md §2).
+// MaintenanceService declares that a server is in maintenance: the only cause of ServiceLevel 0
+// (docs/redundancy.md).
 type MaintenanceServiceServer interface {
 	// SetMaintenance declares or withdraws it. Repeating it is not an error.
 	SetMaintenance(context.Context, *SetMaintenanceRequest) (*SetMaintenanceResponse, error)

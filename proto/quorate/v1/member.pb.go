@@ -1270,7 +1270,7 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17quorate/v1/header.proto\"\xc8\b\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xc8\b\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\bsuffrage\x18\x02 \x01(\x0e2\x14.quorate.v1.SuffrageR\bsuffrage\x12\x16\n" +
@@ -1371,16 +1371,16 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\x10DATA_STATE_EMPTY\x10\x02\x12\x13\n" +
 	"\x0fDATA_STATE_LOST\x10\x03\x12\x15\n" +
 	"\x11DATA_STATE_BEHIND\x10\x04\x12\x14\n" +
-	"\x10DATA_STATE_MOVED\x10\x052\xda\x04\n" +
-	"\rMemberService\x12N\n" +
-	"\vListMembers\x12\x1e.quorate.v1.ListMembersRequest\x1a\x1f.quorate.v1.ListMembersResponse\x12c\n" +
-	"\x12TransferLeadership\x12%.quorate.v1.TransferLeadershipRequest\x1a&.quorate.v1.TransferLeadershipResponse\x12H\n" +
-	"\tInitGroup\x12\x1c.quorate.v1.InitGroupRequest\x1a\x1d.quorate.v1.InitGroupResponse\x12T\n" +
-	"\rReplaceMember\x12 .quorate.v1.ReplaceMemberRequest\x1a!.quorate.v1.ReplaceMemberResponse\x12K\n" +
+	"\x10DATA_STATE_MOVED\x10\x052\x9e\x05\n" +
+	"\rMemberService\x12V\n" +
+	"\vListMembers\x12\x1e.quorate.v1.ListMembersRequest\x1a\x1f.quorate.v1.ListMembersResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12m\n" +
+	"\x12TransferLeadership\x12%.quorate.v1.TransferLeadershipRequest\x1a&.quorate.v1.TransferLeadershipResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12R\n" +
+	"\tInitGroup\x12\x1c.quorate.v1.InitGroupRequest\x1a\x1d.quorate.v1.InitGroupResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12^\n" +
+	"\rReplaceMember\x12 .quorate.v1.ReplaceMemberRequest\x1a!.quorate.v1.ReplaceMemberResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12U\n" +
 	"\n" +
-	"AddLearner\x12\x1d.quorate.v1.AddLearnerRequest\x1a\x1e.quorate.v1.AddLearnerResponse\x12T\n" +
-	"\rPromoteMember\x12 .quorate.v1.PromoteMemberRequest\x1a!.quorate.v1.PromoteMemberResponse\x12Q\n" +
-	"\fRemoveMember\x12\x1f.quorate.v1.RemoveMemberRequest\x1a .quorate.v1.RemoveMemberResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"AddLearner\x12\x1d.quorate.v1.AddLearnerRequest\x1a\x1e.quorate.v1.AddLearnerResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12^\n" +
+	"\rPromoteMember\x12 .quorate.v1.PromoteMemberRequest\x1a!.quorate.v1.PromoteMemberResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12[\n" +
+	"\fRemoveMember\x12\x1f.quorate.v1.RemoveMemberRequest\x1a .quorate.v1.RemoveMemberResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_member_proto_rawDescOnce sync.Once
@@ -1465,6 +1465,7 @@ func file_quorate_v1_member_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_member_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

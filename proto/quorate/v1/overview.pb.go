@@ -513,7 +513,7 @@ var File_quorate_v1_overview_proto protoreflect.FileDescriptor
 const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/overview.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
 	"\x12GetOverviewRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12\x19\n" +
 	"\x03set\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x03set\x12-\n" +
@@ -574,9 +574,9 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"placements\x12%\n" +
 	"\x0enext_placement\x18\f \x01(\tR\rnextPlacement\x122\n" +
 	"\tinstances\x18\r \x03(\v2\x14.quorate.v1.InstanceR\tinstances\x12#\n" +
-	"\rnext_instance\x18\x0e \x01(\tR\fnextInstance2a\n" +
-	"\x0fOverviewService\x12N\n" +
-	"\vGetOverview\x12\x1e.quorate.v1.GetOverviewRequest\x1a\x1f.quorate.v1.GetOverviewResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"\rnext_instance\x18\x0e \x01(\tR\fnextInstance2i\n" +
+	"\x0fOverviewService\x12V\n" +
+	"\vGetOverview\x12\x1e.quorate.v1.GetOverviewRequest\x1a\x1f.quorate.v1.GetOverviewResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_overview_proto_rawDescOnce sync.Once
@@ -653,6 +653,7 @@ func file_quorate_v1_overview_proto_init() {
 	file_quorate_v1_lease_proto_init()
 	file_quorate_v1_maintenance_proto_init()
 	file_quorate_v1_member_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
 	file_quorate_v1_topology_proto_init()

@@ -2797,7 +2797,7 @@ var File_quorate_v1_partition_proto protoreflect.FileDescriptor
 const file_quorate_v1_partition_proto_rawDesc = "" +
 	"\n" +
 	"\x1aquorate/v1/partition.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\"\xc1\x02\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xc1\x02\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.quorate.v1.PartitionPhaseR\x05phase\x12\x1c\n" +
@@ -3023,24 +3023,24 @@ const file_quorate_v1_partition_proto_rawDesc = "" +
 	"\x1aPARTITION_TRANSITION_ABORT\x10\x06\x12\x1f\n" +
 	"\x1bPARTITION_TRANSITION_REPORT\x10\a\x12&\n" +
 	"\"PARTITION_TRANSITION_BARRIER_BEGUN\x10\b\x12'\n" +
-	"#PARTITION_TRANSITION_BARRIER_PASSED\x10\t2\xc1\v\n" +
-	"\x10PartitionService\x12]\n" +
-	"\x10CreatePartitions\x12#.quorate.v1.CreatePartitionsRequest\x1a$.quorate.v1.CreatePartitionsResponse\x12Q\n" +
-	"\fSetPlacement\x12\x1f.quorate.v1.SetPlacementRequest\x1a .quorate.v1.SetPlacementResponse\x12Z\n" +
-	"\x0fDeletePartition\x12\".quorate.v1.DeletePartitionRequest\x1a#.quorate.v1.DeletePartitionResponse\x12Q\n" +
-	"\fGetPartition\x12\x1f.quorate.v1.GetPartitionRequest\x1a .quorate.v1.GetPartitionResponse\x12W\n" +
-	"\x0eListPartitions\x12!.quorate.v1.ListPartitionsRequest\x1a\".quorate.v1.ListPartitionsResponse\x12W\n" +
-	"\x0eListMigrations\x12!.quorate.v1.ListMigrationsRequest\x1a\".quorate.v1.ListMigrationsResponse\x12W\n" +
-	"\x0eListPlacements\x12!.quorate.v1.ListPlacementsRequest\x1a\".quorate.v1.ListPlacementsResponse\x12B\n" +
-	"\aResolve\x12\x1a.quorate.v1.ResolveRequest\x1a\x1b.quorate.v1.ResolveResponse\x12X\n" +
-	"\rStreamResolve\x12 .quorate.v1.StreamResolveRequest\x1a!.quorate.v1.StreamResolveResponse(\x010\x01\x12W\n" +
-	"\x0eBeginMigration\x12!.quorate.v1.BeginMigrationRequest\x1a\".quorate.v1.BeginMigrationResponse\x12Z\n" +
-	"\x0fReportMigration\x12\".quorate.v1.ReportMigrationRequest\x1a#.quorate.v1.ReportMigrationResponse\x12]\n" +
-	"\x10CutoverMigration\x12#.quorate.v1.CutoverMigrationRequest\x1a$.quorate.v1.CutoverMigrationResponse\x12`\n" +
-	"\x11CompleteMigration\x12$.quorate.v1.CompleteMigrationRequest\x1a%.quorate.v1.CompleteMigrationResponse\x12W\n" +
-	"\x0eAbortMigration\x12!.quorate.v1.AbortMigrationRequest\x1a\".quorate.v1.AbortMigrationResponse\x12i\n" +
-	"\x14GetPartitionSettings\x12'.quorate.v1.GetPartitionSettingsRequest\x1a(.quorate.v1.GetPartitionSettingsResponse\x12i\n" +
-	"\x14SetPartitionSettings\x12'.quorate.v1.SetPartitionSettingsRequest\x1a(.quorate.v1.SetPartitionSettingsResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"#PARTITION_TRANSITION_BARRIER_PASSED\x10\t2\xd5\f\n" +
+	"\x10PartitionService\x12g\n" +
+	"\x10CreatePartitions\x12#.quorate.v1.CreatePartitionsRequest\x1a$.quorate.v1.CreatePartitionsResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12[\n" +
+	"\fSetPlacement\x12\x1f.quorate.v1.SetPlacementRequest\x1a .quorate.v1.SetPlacementResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12d\n" +
+	"\x0fDeletePartition\x12\".quorate.v1.DeletePartitionRequest\x1a#.quorate.v1.DeletePartitionResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12Y\n" +
+	"\fGetPartition\x12\x1f.quorate.v1.GetPartitionRequest\x1a .quorate.v1.GetPartitionResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
+	"\x0eListPartitions\x12!.quorate.v1.ListPartitionsRequest\x1a\".quorate.v1.ListPartitionsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
+	"\x0eListMigrations\x12!.quorate.v1.ListMigrationsRequest\x1a\".quorate.v1.ListMigrationsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
+	"\x0eListPlacements\x12!.quorate.v1.ListPlacementsRequest\x1a\".quorate.v1.ListPlacementsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12J\n" +
+	"\aResolve\x12\x1a.quorate.v1.ResolveRequest\x1a\x1b.quorate.v1.ResolveResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12b\n" +
+	"\rStreamResolve\x12 .quorate.v1.StreamResolveRequest\x1a!.quorate.v1.StreamResolveResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x03(\x010\x01\x12a\n" +
+	"\x0eBeginMigration\x12!.quorate.v1.BeginMigrationRequest\x1a\".quorate.v1.BeginMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12d\n" +
+	"\x0fReportMigration\x12\".quorate.v1.ReportMigrationRequest\x1a#.quorate.v1.ReportMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12g\n" +
+	"\x10CutoverMigration\x12#.quorate.v1.CutoverMigrationRequest\x1a$.quorate.v1.CutoverMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12j\n" +
+	"\x11CompleteMigration\x12$.quorate.v1.CompleteMigrationRequest\x1a%.quorate.v1.CompleteMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12a\n" +
+	"\x0eAbortMigration\x12!.quorate.v1.AbortMigrationRequest\x1a\".quorate.v1.AbortMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12q\n" +
+	"\x14GetPartitionSettings\x12'.quorate.v1.GetPartitionSettingsRequest\x1a(.quorate.v1.GetPartitionSettingsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12s\n" +
+	"\x14SetPartitionSettings\x12'.quorate.v1.SetPartitionSettingsRequest\x1a(.quorate.v1.SetPartitionSettingsResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_partition_proto_rawDescOnce sync.Once
@@ -3211,6 +3211,7 @@ func file_quorate_v1_partition_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

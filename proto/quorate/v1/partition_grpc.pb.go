@@ -41,7 +41,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// PartitionService says where each partition lives, and moves it without losing or misplacing a write (partitions.md).
+// PartitionService says where each partition lives, and moves it without losing or misplacing a
+// write (docs/partitions.md).
 //
 // A partition is Active(placement). A migration takes it through Draining(from, to) and Cutover(from, to) to Active(to), or back to
 // Active(from). Each transition raises its epoch by one. Reads go to `from` until completion. Writes go to `from` too, except in Cutover, where
@@ -257,7 +258,8 @@ func (c *partitionServiceClient) SetPartitionSettings(ctx context.Context, in *S
 // All implementations must embed UnimplementedPartitionServiceServer
 // for forward compatibility.
 //
-// PartitionService says where each partition lives, and moves it without losing or misplacing a write (partitions.md).
+// PartitionService says where each partition lives, and moves it without losing or misplacing a
+// write (docs/partitions.md).
 //
 // A partition is Active(placement). A migration takes it through Draining(from, to) and Cutover(from, to) to Active(to), or back to
 // Active(from). Each transition raises its epoch by one. Reads go to `from` until completion. Writes go to `from` too, except in Cutover, where

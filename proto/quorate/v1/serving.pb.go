@@ -450,7 +450,7 @@ var File_quorate_v1_serving_proto protoreflect.FileDescriptor
 const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\n" +
 	"\x18quorate/v1/serving.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\"\xc0\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xc0\x01\n" +
 	"\aServing\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\tR\x03set\x12\x1e\n" +
@@ -486,10 +486,10 @@ const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\xe8\aR\x05limit\"\x81\x01\n" +
 	"\x18ListLevelChangesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x121\n" +
-	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges2\xbf\x01\n" +
-	"\x0eServingService\x12N\n" +
-	"\vListServing\x12\x1e.quorate.v1.ListServingRequest\x1a\x1f.quorate.v1.ListServingResponse\x12]\n" +
-	"\x10ListLevelChanges\x12#.quorate.v1.ListLevelChangesRequest\x1a$.quorate.v1.ListLevelChangesResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges2\xcf\x01\n" +
+	"\x0eServingService\x12V\n" +
+	"\vListServing\x12\x1e.quorate.v1.ListServingRequest\x1a\x1f.quorate.v1.ListServingResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12e\n" +
+	"\x10ListLevelChanges\x12#.quorate.v1.ListLevelChangesRequest\x1a$.quorate.v1.ListLevelChangesResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_serving_proto_rawDescOnce sync.Once
@@ -542,6 +542,7 @@ func file_quorate_v1_serving_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -27,7 +27,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ServingService shows who may serve, and how each server's level came about (redundancy.md §2).
+// ServingService shows who may serve, and how each server's level came about (docs/redundancy.md).
 type ServingServiceClient interface {
 	// ListServing returns, for each set that has one, the server that the group lets advertise a Healthy level (200 or more).
 	ListServing(ctx context.Context, in *ListServingRequest, opts ...grpc.CallOption) (*ListServingResponse, error)
@@ -67,7 +67,7 @@ func (c *servingServiceClient) ListLevelChanges(ctx context.Context, in *ListLev
 // All implementations must embed UnimplementedServingServiceServer
 // for forward compatibility.
 //
-// ServingService shows who may serve, and how each server's level came about (redundancy.md §2).
+// ServingService shows who may serve, and how each server's level came about (docs/redundancy.md).
 type ServingServiceServer interface {
 	// ListServing returns, for each set that has one, the server that the group lets advertise a Healthy level (200 or more).
 	ListServing(context.Context, *ListServingRequest) (*ListServingResponse, error)

@@ -133,15 +133,15 @@ var File_quorate_v1_snapshot_proto protoreflect.FileDescriptor
 const file_quorate_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/snapshot.proto\x12\n" +
-	"quorate.v1\x1a\x17quorate/v1/header.proto\"B\n" +
+	"quorate.v1\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"B\n" +
 	"\x13SaveSnapshotRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"r\n" +
 	"\x14SaveSnapshotResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data2f\n" +
-	"\x0fSnapshotService\x12S\n" +
-	"\fSaveSnapshot\x12\x1f.quorate.v1.SaveSnapshotRequest\x1a .quorate.v1.SaveSnapshotResponse0\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"\x04data\x18\x03 \x01(\fR\x04data2p\n" +
+	"\x0fSnapshotService\x12]\n" +
+	"\fSaveSnapshot\x12\x1f.quorate.v1.SaveSnapshotRequest\x1a .quorate.v1.SaveSnapshotResponse\"\b\x8a\xb5\x18\x04\b\x03\x18\x010\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_snapshot_proto_rawDescOnce sync.Once
@@ -180,6 +180,7 @@ func file_quorate_v1_snapshot_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

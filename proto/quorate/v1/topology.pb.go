@@ -164,7 +164,7 @@ type RedundancyPolicies struct {
 	EvictClients string `protobuf:"bytes,7,opt,name=evict_clients,json=evictClients,proto3" json:"evict_clients,omitempty"`
 	// Mode HOT only: a Backup that is Authoritative advertises 200, so that clients may use it beside the Primary.
 	HotBackupsHealthy bool `protobuf:"varint,8,opt,name=hot_backups_healthy,json=hotBackupsHealthy,proto3" json:"hot_backups_healthy,omitempty"`
-	// Levels that differ from the standard table (redundancy.md §2), by band.
+	// Levels that differ from the standard table (docs/redundancy.md), by band.
 	Levels        []*BandLevel `protobuf:"bytes,9,rep,name=levels,proto3" json:"levels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1598,7 +1598,7 @@ var File_quorate_v1_topology_proto protoreflect.FileDescriptor
 const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/topology.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\"8\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"8\n" +
 	"\bTopology\x12,\n" +
 	"\x04sets\x18\x01 \x03(\v2\x18.quorate.v1.RedundantSetR\x04sets\"\xa5\x01\n" +
 	"\fRedundantSet\x12\x0e\n" +
@@ -1725,14 +1725,14 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x126\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\v2\x16.quorate.v1.GenerationR\n" +
-	"generation2\x9e\x04\n" +
-	"\x0fTopologyService\x12N\n" +
-	"\vGetTopology\x12\x1e.quorate.v1.GetTopologyRequest\x1a\x1f.quorate.v1.GetTopologyResponse\x12Q\n" +
-	"\fPlanTopology\x12\x1f.quorate.v1.PlanTopologyRequest\x1a .quorate.v1.PlanTopologyResponse\x12Z\n" +
-	"\x0fPublishTopology\x12\".quorate.v1.PublishTopologyRequest\x1a#.quorate.v1.PublishTopologyResponse\x12Z\n" +
-	"\x0fListGenerations\x12\".quorate.v1.ListGenerationsRequest\x1a#.quorate.v1.ListGenerationsResponse\x12Q\n" +
-	"\fDiffTopology\x12\x1f.quorate.v1.DiffTopologyRequest\x1a .quorate.v1.DiffTopologyResponse\x12]\n" +
-	"\x10RollbackTopology\x12#.quorate.v1.RollbackTopologyRequest\x1a$.quorate.v1.RollbackTopologyResponseB$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
+	"generation2\xd2\x04\n" +
+	"\x0fTopologyService\x12V\n" +
+	"\vGetTopology\x12\x1e.quorate.v1.GetTopologyRequest\x1a\x1f.quorate.v1.GetTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12Y\n" +
+	"\fPlanTopology\x12\x1f.quorate.v1.PlanTopologyRequest\x1a .quorate.v1.PlanTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12d\n" +
+	"\x0fPublishTopology\x12\".quorate.v1.PublishTopologyRequest\x1a#.quorate.v1.PublishTopologyResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12b\n" +
+	"\x0fListGenerations\x12\".quorate.v1.ListGenerationsRequest\x1a#.quorate.v1.ListGenerationsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12Y\n" +
+	"\fDiffTopology\x12\x1f.quorate.v1.DiffTopologyRequest\x1a .quorate.v1.DiffTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12g\n" +
+	"\x10RollbackTopology\x12#.quorate.v1.RollbackTopologyRequest\x1a$.quorate.v1.RollbackTopologyResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_topology_proto_rawDescOnce sync.Once
@@ -1835,6 +1835,7 @@ func file_quorate_v1_topology_proto_init() {
 		return
 	}
 	file_quorate_v1_header_proto_init()
+	file_quorate_v1_options_proto_init()
 	file_quorate_v1_topology_proto_msgTypes[9].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[21].OneofWrappers = []any{}

@@ -31,7 +31,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TopologyService publishes the document that says who may serve: draft, validate, plan, publish (redundancy.md §1).
+// TopologyService publishes the document that says who may serve: draft, validate, plan, publish
+// (docs/redundancy.md).
 type TopologyServiceClient interface {
 	// GetTopology returns the current generation, or the one asked for.
 	GetTopology(ctx context.Context, in *GetTopologyRequest, opts ...grpc.CallOption) (*GetTopologyResponse, error)
@@ -119,7 +120,8 @@ func (c *topologyServiceClient) RollbackTopology(ctx context.Context, in *Rollba
 // All implementations must embed UnimplementedTopologyServiceServer
 // for forward compatibility.
 //
-// TopologyService publishes the document that says who may serve: draft, validate, plan, publish (redundancy.md §1).
+// TopologyService publishes the document that says who may serve: draft, validate, plan, publish
+// (docs/redundancy.md).
 type TopologyServiceServer interface {
 	// GetTopology returns the current generation, or the one asked for.
 	GetTopology(context.Context, *GetTopologyRequest) (*GetTopologyResponse, error)
