@@ -1,13 +1,18 @@
 // Package admin is the web page of a member: what `quorate status`, `topology`, `apply`, `maintenance` and `member` show and do, for those who would rather
-// look at it (platform.md §8). Every member serves it on its HTTP port, and building it needs nothing but Go.
+// look at it. Every member serves it on its HTTP port, and building it needs nothing but Go.
 //
-// The page has no way of its own into the group. It reads and changes through the gRPC services, over the connection inside the process and as whoever asks
-// (Config.Connect), so that roles, validation, request ids and the audit stand at one door. What it imports of Quorate is the protocol alone.
+// The page has no way of its own into the group. It reads and changes through the gRPC services,
+// over the connection inside the process and as whoever asks (Config.Connect), so that roles,
+// validation, request ids and the audit are in one place. What it imports of Quorate is the
+// protocol alone.
 //
-// A noun has one file here and one template: [nouns] lists them. A noun has screens, which are looked at, and changes, which are made. A screen (screen.go) makes
-// one read, which is of one revision, and returns the parts of its page. Whoever only asks gets them as a whole page, also without JavaScript. Whoever
-// stays is sent the parts that moved, as server-sent events (room.go, stream.go): one room renders for all who look at the same screen with the same role.
-// A change (change.go) is first shown, with what will happen and a request id, and made when that form is posted.
+// A section has one file here and one template: [sections] lists them. A section has screens, which
+// are looked at, and changes, which are made. A screen (screen.go) makes one read, which is of one
+// revision, and returns the parts of its page. Whoever only asks gets them as a whole page, also
+// without JavaScript. Whoever stays is sent the parts that moved, as server-sent events
+// (live_view.go, stream.go): one live view renders for all who look at the same screen with the
+// same role. A change (change.go) is first shown, with what will happen and a request id, and made
+// when that form is posted.
 package admin
 
 import (
@@ -96,7 +101,7 @@ func setDefault[T comparable](value *T, otherwise T) {
 type Server struct {
 	config   Config
 	mux      *http.ServeMux
-	rooms    *rooms
+	views    *liveViews
 	outcomes *outcomes
 }
 
@@ -116,26 +121,26 @@ func New(config Config) (*Server, error) {
 	}
 	config.Limits = config.Limits.withDefaults()
 	s := &Server{config: config, mux: http.NewServeMux(), outcomes: newOutcomes(config.Limits.MaxOutcomes)}
-	s.rooms = &rooms{server: s, open: make(map[roomKey]*room), closing: make(chan struct{})}
+	s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
 	s.mux.HandleFunc("GET "+staticPath+"{file}", s.static)
-	for _, noun := range nouns {
-		for _, screen := range noun.screens {
+	for _, section := range sections {
+		for _, screen := range section.screens {
 			s.mux.HandleFunc("GET "+root+screen.pattern, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, screen) })
 			s.mux.HandleFunc("GET "+livePath+screen.pattern, func(w http.ResponseWriter, r *http.Request) { s.stream(w, r, screen) })
 		}
-		for _, change := range noun.changes {
+		for _, change := range section.changes {
 			s.mux.HandleFunc("GET "+root+change.pattern, func(w http.ResponseWriter, r *http.Request) { s.propose(w, r, change) })
 			s.mux.HandleFunc("POST "+root+change.pattern, func(w http.ResponseWriter, r *http.Request) { s.commit(w, r, change) })
 		}
 	}
 	s.mux.HandleFunc("GET "+root, func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, r, &trouble{Title: "There is no such page", Code: http.StatusNotFound})
+		s.fail(w, r, &pageError{Title: "There is no such page", Code: http.StatusNotFound})
 	})
 	return s, nil
 }
 
 // Close ends all streams and what renders for them, and waits for the latter.
-func (s *Server) Close() { s.rooms.close() }
+func (s *Server) Close() { s.views.close() }
 
 // contentSecurityPolicy lets a page load what this member serves, and nothing else; least of all anything that stands in the page itself.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
@@ -159,25 +164,25 @@ func visitor(r *http.Request) pki.Identity {
 	return who
 }
 
-// gate counts what is open at once.
-type gate struct {
+// streamCount counts the streams that are open at once.
+type streamCount struct {
 	mu   sync.Mutex
 	open int
 }
 
 // enter counts one in, unless as many are in as there may be.
-func (g *gate) enter(limit int) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.open >= limit {
+func (c *streamCount) enter(limit int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open >= limit {
 		return false
 	}
-	g.open++
+	c.open++
 	return true
 }
 
-func (g *gate) leave() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open--
+func (c *streamCount) leave() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.open--
 }

@@ -33,7 +33,7 @@ func BenchmarkOverview(b *testing.B) {
 			s := &Server{config: Config{Member: "m1", Logger: slog.New(slog.DiscardHandler)}}
 			bytes := 0
 			for b.Loop() {
-				page, _ := s.render(context.Background(), overviewNoun.screens[0], &reader{
+				page, _ := s.render(context.Background(), overviewSection.screens[0], &reader{
 					conn: caller{group: g}, now: time.Now(), patience: time.Minute, may: func(string) bool { return false },
 				})
 				bytes = len(page.message())
@@ -74,7 +74,7 @@ func BenchmarkPartitions(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			bytes := 0
 			for b.Loop() {
-				page, _ := s.render(context.Background(), partitionNoun.screens[i], &reader{
+				page, _ := s.render(context.Background(), partitionSection.screens[i], &reader{
 					arguments: arguments{"partition": "p5"}, conn: caller{group: g}, now: time.Now(), patience: time.Minute, may: func(string) bool { return true },
 				})
 				bytes = len(page.message())

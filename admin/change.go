@@ -50,7 +50,7 @@ type plan struct {
 	Inputs string
 	// Ask is what is asked once more before the form of a page, which may be long, is posted; empty where the form itself is the question.
 	Ask string
-	// Wide marks a plan that needs room.
+	// Wide marks a plan that needs a wide dialog.
 	Wide bool
 }
 
@@ -87,7 +87,7 @@ type confirmation struct {
 	// Body is what will happen, and Fields are to be filled in.
 	Body, Fields template.HTML
 	Hidden       []field
-	Trouble      *trouble
+	Error        *pageError
 	// Refused is why who asks may not do it; empty if they may.
 	Refused string
 	// Form is what was filled in before.
@@ -118,17 +118,17 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request, c change) {
 func (s *Server) confirm(w http.ResponseWriter, r *http.Request, c change, a arguments, conf confirmation) {
 	rd, err := s.reader(r, a)
 	if err != nil {
-		s.fail(w, r, troubleOf(err))
+		s.fail(w, r, pageErrorOf(err))
 		return
 	}
 	conf.plan, err = c.plan(r.Context(), rd)
 	if err != nil {
 		// What was tried before is the better reason.
-		if conf.Trouble == nil {
-			conf.Trouble = troubleOf(err)
+		if conf.Error == nil {
+			conf.Error = pageErrorOf(err)
 		}
 		if conf.Template == "" {
-			s.fail(w, r, conf.Trouble)
+			s.fail(w, r, conf.Error)
 			return
 		}
 	}
@@ -136,8 +136,8 @@ func (s *Server) confirm(w http.ResponseWriter, r *http.Request, c change, a arg
 	if !s.config.May(visitor(r).Role, c.method) {
 		code, conf.Refused = http.StatusForbidden, "Your role, "+visitor(r).Role.String()+", may look at this and not do it."
 	}
-	if conf.Trouble != nil {
-		code = conf.Trouble.Code
+	if conf.Error != nil {
+		code = conf.Error.Code
 	}
 	conf.Action = r.URL.EscapedPath()
 	for _, name := range c.params {
@@ -168,7 +168,7 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 		if errors.As(err, &large) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		s.fail(w, r, &trouble{Title: "The form can't be read", Message: err.Error(), Code: code})
+		s.fail(w, r, &pageError{Title: "The form can't be read", Message: err.Error(), Code: code})
 		return
 	}
 	a, wrong := argumentsOf(r, r.PostForm, c.params)
@@ -182,7 +182,7 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 	}
 	rd, err := s.reader(r, a)
 	if err != nil {
-		s.fail(w, r, troubleOf(err))
+		s.fail(w, r, pageErrorOf(err))
 		return
 	}
 	made, err := c.make(r.Context(), rd, o)
@@ -196,13 +196,13 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 
 // refuse shows the form again, with why it was not done. Where that isn't known, the form keeps its request id, so that sending it again finds out.
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, c change, a arguments, o order, err error) {
-	t := troubleOf(err)
+	t := pageErrorOf(err)
 	switch t.status {
 	case codes.PermissionDenied, codes.Unauthenticated:
 		s.fail(w, r, t)
 		return
 	}
-	conf := confirmation{Trouble: t, Form: o.form, Request: o.id, Retry: t.again()}
+	conf := confirmation{Error: t, Form: o.form, Request: o.id, Retry: t.again()}
 	if !conf.Retry {
 		conf.Request = rand.Text()
 	}
@@ -210,7 +210,7 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, c change, a argu
 }
 
 // orderOf reads what all forms have.
-func orderOf(form url.Values) (order, *trouble) {
+func orderOf(form url.Values) (order, *pageError) {
 	o := order{id: form.Get(requestField), form: form}
 	if o.id == "" {
 		return o, wrongField(requestField, "is missing")

@@ -195,8 +195,8 @@ func TestTextIsInertWhereverItStands(t *testing.T) {
 // The policy lets nothing run or look as it stands in a page, so nothing may be written that way: it would only not work.
 func TestTemplatesHaveNoInlineScriptsOrStyles(t *testing.T) {
 	files, err := filepath.Glob("templates/*.html")
-	if err != nil || len(files) != len(nouns)+1 {
-		t.Fatalf("%d templates for %d nouns and the page around them, %v", len(files), len(nouns), err)
+	if err != nil || len(files) != len(sections)+1 {
+		t.Fatalf("%d templates for %d sections and the page around them, %v", len(files), len(sections), err)
 	}
 	inline := regexp.MustCompile(`\sstyle=|\son[a-z]+=|<style|hx-on|javascript:|hx-vals=.js|<script(?: src="[^"]+\}\}")?>[^<]`)
 	for _, file := range files {
@@ -207,7 +207,7 @@ func TestTemplatesHaveNoInlineScriptsOrStyles(t *testing.T) {
 		if found := inline.FindString(string(text)); found != "" {
 			t.Errorf("%s has %q", file, found)
 		}
-		// So that no noun's templates overwrite another's.
+		// So that no section's templates overwrite another's.
 		name := strings.TrimSuffix(filepath.Base(file), ".html")
 		for _, defined := range regexp.MustCompile(`\{\{define "([^"]+)"`).FindAllStringSubmatch(string(text), -1) {
 			if name != "page" && !strings.HasPrefix(defined[1], name+".") {

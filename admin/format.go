@@ -102,7 +102,8 @@ func count(n uint64) string {
 // bandRow is a row of the table of bands, for people.
 type bandRow struct{ Band, Primary, Backup, When string }
 
-// bandTable is that of redundancy.md §2, as a legend; what servers do follows from the policies of their set.
+// bandTable is the standard table of docs/redundancy.md, as a legend; what servers do follows from
+// the policies of their set.
 var bandTable = []bandRow{
 	{"Authoritative", "255", "100", "nothing below applies"},
 	{"Isolated", "230", "80", "no other server of the set is reachable"},

@@ -21,7 +21,8 @@ var templateFiles embed.FS
 //go:embed static
 var staticFiles embed.FS
 
-// templates are those of all nouns. Each has a file; what it defines begins with the name of that file, so that none overwrites another's.
+// templates are those of all sections. Each has a file; what it defines begins with the name of
+// that file, so that none overwrites another's.
 var templates = template.Must(template.New("").Funcs(functions).ParseFS(templateFiles, "templates/*.html"))
 
 // staticPath is where scripts and styles are.
@@ -93,13 +94,13 @@ func (s *Server) static(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(file.content))
 }
 
-// layout is what every page has around its screen, change or trouble.
+// layout is what every page has around its screen, change or error.
 type layout struct {
-	Title   string
-	Nouns   []navigation
-	Member  string
-	Version string
-	Visitor pki.Identity
+	Title    string
+	Sections []navigation
+	Member   string
+	Version  string
+	Visitor  pki.Identity
 	// Now is the member's wall clock, by which the browser tells ages, in milliseconds.
 	Now int64
 	// Done says what a change did that has led here.
@@ -111,10 +112,10 @@ type layout struct {
 	Main           template.HTML
 
 	Confirmation *confirmation
-	Trouble      *trouble
+	Error        *pageError
 }
 
-// navigation is a noun as the navigation shows it.
+// navigation is a section as the navigation shows it.
 type navigation struct {
 	Title, Path string
 	Current     bool
@@ -122,10 +123,10 @@ type navigation struct {
 
 func (s *Server) layout(r *http.Request, title string) *layout {
 	l := &layout{Title: title, Member: s.config.Member, Version: s.config.Version, Visitor: visitor(r), Now: s.config.Now().UnixMilli()}
-	for _, n := range nouns {
+	for _, n := range sections {
 		here := strings.TrimPrefix(r.URL.Path, root)
 		current := here == n.path || n.path != "" && strings.HasPrefix(here, n.path+"/")
-		l.Nouns = append(l.Nouns, navigation{Title: n.title, Path: root + n.path, Current: current})
+		l.Sections = append(l.Sections, navigation{Title: n.title, Path: root + n.path, Current: current})
 	}
 	return l
 }

@@ -13,8 +13,8 @@ import (
 // memberPath is where the members are, below root.
 const memberPath = "members"
 
-// memberNoun is the group: who is in it, who leads.
-var memberNoun = noun{
+// memberSection is the group: who is in it, who leads.
+var memberSection = section{
 	title: "Members", path: memberPath,
 	screens: []screen{{pattern: memberPath, title: func(arguments) string { return "Members" }, read: readMembers}},
 	changes: []change{{

@@ -6,8 +6,8 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// overviewNoun is the first page: who may serve, and how the group is.
-var overviewNoun = noun{title: "Overview", screens: []screen{{
+// overviewSection is the first page: who may serve, and how the group is.
+var overviewSection = section{title: "Overview", screens: []screen{{
 	pattern: "{$}",
 	title:   func(arguments) string { return "Overview" },
 	read:    readOverview,

@@ -12,8 +12,9 @@ import (
 // partitionPath is where the partitions are, below root.
 const partitionPath = "partitions"
 
-// partitionNoun is the partitions: where each lives, what migrates, and who checks gates. There may be millions, so that everything is shown by pages.
-var partitionNoun = noun{
+// partitionSection is the partitions: where each lives, what migrates, and who checks gates. There
+// may be millions, so that everything is shown by pages.
+var partitionSection = section{
 	title: "Partitions", path: partitionPath,
 	screens: []screen{
 		{

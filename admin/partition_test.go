@@ -331,7 +331,7 @@ func TestALivePageOfPartitionsIsBounded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := s.rooms.join(roomKey{path: "x"}, partitionNoun.screens[0], arguments{})
+		r := s.views.join(liveViewKey{path: "x"}, partitionSection.screens[0], arguments{})
 		const transitions = 10_000
 		for range transitions {
 			time.Sleep(time.Millisecond)
@@ -342,7 +342,7 @@ func TestALivePageOfPartitionsIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		reads := len(g.called(quoratev1.OverviewService_GetOverview_FullMethodName))
-		s.rooms.leave(r)
+		s.views.leave(r)
 		s.Close()
 		if most := int(transitions*time.Millisecond/partitionPause) + 1; reads > most || reads < most-2 {
 			t.Errorf("%d transitions in 10 s made %d renderings, want about %d", transitions, reads, most)
@@ -391,8 +391,8 @@ func TestEventsOfPartitionsAreTold(t *testing.T) {
 		if got := fmt.Sprintf("%s %s: %s %v", v.Tone, v.Partition, v.Text, v.Notes); got != c.want {
 			t.Errorf("%s\nwant %s", got, c.want)
 		}
-		if v.Kind.Noun != "partition" && v.Kind.Noun != "instance" {
-			t.Errorf("%s is of the noun %s", v.Kind.Name, v.Kind.Noun)
+		if v.Kind.Resource != "partition" && v.Kind.Resource != "instance" {
+			t.Errorf("%s is of the resource %s", v.Kind.Name, v.Kind.Resource)
 		}
 	}
 	s := serve(t, viewer, Limits{})

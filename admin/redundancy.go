@@ -12,8 +12,9 @@ import (
 // redundancyPath is where the sets are, below root.
 const redundancyPath = "redundancy"
 
-// redundancyNoun is the redundant sets: each one's servers, the history of their levels, its roll-out, and what can be done with them.
-var redundancyNoun = noun{
+// redundancySection is the redundant sets: each one's servers, the history of their levels, its
+// roll-out, and what can be done with them.
+var redundancySection = section{
 	title: "Redundancy", path: redundancyPath,
 	screens: []screen{
 		{pattern: redundancyPath, title: func(arguments) string { return "Redundancy" }, read: readSets},

@@ -18,11 +18,12 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// nouns are what the page is made of, in the order of its navigation. Who adds one writes its file and its template, and a line here.
-var nouns = []noun{overviewNoun, redundancyNoun, partitionNoun, memberNoun, timelineNoun}
+// sections are what the page is made of, in the order of its navigation. Who adds one writes its
+// file and its template, and a line here.
+var sections = []section{overviewSection, redundancySection, partitionSection, memberSection, timelineSection}
 
-// noun is one entry of the navigation.
-type noun struct {
+// section is one entry of the navigation.
+type section struct {
 	title   string
 	path    string // below root
 	screens []screen
@@ -54,8 +55,9 @@ func isLine(text string) bool {
 	return len(text) <= maxArgument && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c == 0x7f || c == utf8.RuneError })
 }
 
-// argumentsOf reads those parameters from the path, and then from the values. The trouble names the first one that is wrong.
-func argumentsOf(r *http.Request, values url.Values, params []string) (arguments, *trouble) {
+// argumentsOf reads those parameters from the path, and then from the values. The error names the
+// first one that is wrong.
+func argumentsOf(r *http.Request, values url.Values, params []string) (arguments, *pageError) {
 	a := make(arguments)
 	for _, name := range params {
 		value := r.PathValue(name)
@@ -63,7 +65,7 @@ func argumentsOf(r *http.Request, values url.Values, params []string) (arguments
 			value = values.Get(name)
 		}
 		if !isLine(value) {
-			return nil, &trouble{Title: "The address of this page is not right", Field: name, Code: http.StatusBadRequest,
+			return nil, &pageError{Title: "The address of this page is not right", Field: name, Code: http.StatusBadRequest,
 				Message: "it is too long, or not one line of text"}
 		}
 		if value != "" {
@@ -165,8 +167,8 @@ func (s *Server) render(ctx context.Context, sc screen, r *reader) (rendering, i
 	parts, err := sc.read(ctx, r)
 	code := http.StatusOK
 	if err != nil {
-		t := troubleOf(err)
-		code, parts = t.Code, []part{{template: "trouble", data: t}}
+		t := pageErrorOf(err)
+		code, parts = t.Code, []part{{template: "error", data: t}}
 		if r.group == nil {
 			// It may be only this screen that can't be read.
 			_, _ = r.overview(ctx, "", 0)
@@ -203,7 +205,7 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, sc screen) {
 	}
 	rd, err := s.reader(r, a)
 	if err != nil {
-		s.fail(w, r, troubleOf(err))
+		s.fail(w, r, pageErrorOf(err))
 		return
 	}
 	done := s.outcomes.of(r.URL.Query().Get(outcomeParam), visitor(r))

@@ -30,29 +30,30 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, sc screen) {
 		s.fail(w, r, wrong)
 		return
 	}
-	if !s.rooms.gate.enter(s.config.Limits.MaxStreams) {
+	if !s.views.streams.enter(s.config.Limits.MaxStreams) {
 		w.Header().Set("Retry-After", "5")
 		http.Error(w, fmt.Sprintf("this member has %d live pages open, which is as many as it takes", s.config.Limits.MaxStreams), http.StatusServiceUnavailable)
 		return
 	}
-	defer s.rooms.gate.leave()
-	room := s.rooms.join(roomKey{role: visitor(r).Role, path: r.URL.EscapedPath() + "?" + a.query(sc.pattern)}, sc, a)
-	if room == nil {
+	defer s.views.streams.leave()
+	view := s.views.join(liveViewKey{role: visitor(r).Role, path: r.URL.EscapedPath() + "?" + a.query(sc.pattern)}, sc, a)
+	if view == nil {
 		http.Error(w, "this member is shutting down", http.StatusServiceUnavailable)
 		return
 	}
-	defer s.rooms.leave(room)
+	defer s.views.leave(view)
 	out := newSender(w, s.config.Limits.WriteTimeout)
 	if version := r.URL.Query().Get(versionParam); version != s.version() {
 		// What this page was loaded from is no longer what is served.
 		_ = out.send([]byte("event: reload\ndata: " + s.version() + "\n\n"))
 		return
 	}
-	s.follow(r.Context(), room, out)
+	s.follow(r.Context(), view, out)
 }
 
-// follow sends what a room renders until somebody wants the stream to end. Who is gone is no one to tell why.
-func (s *Server) follow(ctx context.Context, room *room, out *sender) {
+// follow sends what a live view renders until somebody wants the stream to end. Who is gone is no
+// one to tell why.
+func (s *Server) follow(ctx context.Context, view *liveView, out *sender) {
 	beat := time.NewTicker(s.config.Limits.Beat)
 	defer beat.Stop()
 	old := time.NewTimer(s.config.Limits.MaxStreamAge)
@@ -62,7 +63,7 @@ func (s *Server) follow(ctx context.Context, room *room, out *sender) {
 	}
 	var seen uint64
 	for {
-		message, version, next := room.since(seen)
+		message, version, next := view.since(seen)
 		if len(message) > 0 && out.send(message) != nil {
 			return
 		}
@@ -70,7 +71,7 @@ func (s *Server) follow(ctx context.Context, room *room, out *sender) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.rooms.closing:
+		case <-s.views.closing:
 			return
 		case <-old.C:
 			return

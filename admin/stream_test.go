@@ -126,9 +126,9 @@ func TestOneRenderingServesAllWithTheSameRole(t *testing.T) {
 		w.cancel()
 	}
 	eventually(t, func() bool {
-		s.rooms.mu.Lock()
-		defer s.rooms.mu.Unlock()
-		return len(s.rooms.open) == 0
+		s.views.mu.Lock()
+		defer s.views.mu.Unlock()
+		return len(s.views.open) == 0
 	})
 }
 
@@ -185,11 +185,11 @@ func TestAStreamEndsWhenItIsOld(t *testing.T) {
 func TestAStreamBeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Server{config: Config{Now: time.Now, Limits: Limits{}.withDefaults()}}
-		s.rooms = &rooms{server: s, open: make(map[roomKey]*room), closing: make(chan struct{})}
+		s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
 		w := &recorder{}
-		s.follow(ctx, &room{next: make(chan struct{})}, newSender(w, time.Second))
+		s.follow(ctx, &liveView{next: make(chan struct{})}, newSender(w, time.Second))
 		if n := strings.Count(w.written.String(), "event: beat\ndata: "); n != 7 {
 			t.Errorf("%d beats in 31 s:\n%s", n, w.written.String())
 		}
@@ -214,7 +214,8 @@ func (r *recorder) SetWriteDeadline(time.Time) error { return nil }
 func (r *recorder) SetReadDeadline(time.Time) error  { return nil }
 func (r *recorder) Write(b []byte) (int, error)      { return r.written.Write(b) }
 
-// A browser that reads nothing is left behind: it holds up neither the room nor the other streams, and is cut off.
+// A browser that reads nothing is left behind: it holds up neither the live view nor the other
+// streams, and is cut off.
 func TestASlowBrowserHoldsUpNobody(t *testing.T) {
 	s := serve(t, viewer, Limits{MinPause: time.Millisecond, WriteTimeout: 200 * time.Millisecond})
 	s.set(func(o *quoratev1.GetOverviewResponse) {
@@ -236,9 +237,9 @@ func TestASlowBrowserHoldsUpNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, func() bool {
-		s.rooms.mu.Lock()
-		defer s.rooms.mu.Unlock()
-		return len(s.rooms.open) == 1
+		s.views.mu.Lock()
+		defer s.views.mu.Unlock()
+		return len(s.views.open) == 1
 	})
 	quick := s.watch(t, s.live("/ui/members"))
 	quick.page()
@@ -247,15 +248,15 @@ func TestASlowBrowserHoldsUpNobody(t *testing.T) {
 		quick.page()
 	}
 	eventually(t, func() bool {
-		s.rooms.gate.mu.Lock()
-		defer s.rooms.gate.mu.Unlock()
-		return s.rooms.gate.open == 1 // The slow one is gone.
+		s.views.streams.mu.Lock()
+		defer s.views.streams.mu.Unlock()
+		return s.views.streams.open == 1 // The slow one is gone.
 	})
 }
 
 // Who is one step behind gets the step, and who is further behind the whole: no queue has to hold what lies between.
 func TestWhoIsFarBehindGetsTheWhole(t *testing.T) {
-	r := &room{next: make(chan struct{})}
+	r := &liveView{next: make(chan struct{})}
 	parts := func(list ...string) (out rendering) {
 		for _, html := range append([]string{"status", "alerts"}, list...) {
 			out.parts = append(out.parts, rendered{key: "part", html: html})
@@ -322,8 +323,8 @@ func TestWriteErrorsEndAStream(t *testing.T) {
 	s := serve(t, viewer, Limits{})
 	broken := &breaking{}
 	var wg sync.WaitGroup
-	room := &room{next: make(chan struct{})}
-	wg.Go(func() { s.follow(t.Context(), room, newSender(broken, time.Second)) })
+	view := &liveView{next: make(chan struct{})}
+	wg.Go(func() { s.follow(t.Context(), view, newSender(broken, time.Second)) })
 	wg.Wait() // It returns, although nothing else ends it.
 }
 

@@ -14,8 +14,9 @@ import (
 // timelinePath is where the timeline is, below root.
 const timelinePath = "timeline"
 
-// timelineNoun is one causal list of everything that changed: the events of the log, by revision.
-var timelineNoun = noun{title: "Timeline", path: timelinePath, screens: []screen{{
+// timelineSection is one causal list of everything that changed: the events of the log, by
+// revision.
+var timelineSection = section{title: "Timeline", path: timelinePath, screens: []screen{{
 	pattern: timelinePath,
 	params:  []string{"noun", "kind", "set", "server", "partition", "before", "sequence"},
 	title:   func(arguments) string { return "Timeline" },
@@ -25,21 +26,23 @@ var timelineNoun = noun{title: "Timeline", path: timelinePath, screens: []screen
 // timelineRows is how many events a page of the timeline has.
 const timelineRows = 100
 
-// nounOfKind says which noun a kind of event belongs to, where it isn't the first word of its name.
-var nounOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition"}
+// resourceOfKind says which resource a kind of event belongs to, where it isn't the first word of
+// its name.
+var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition"}
 
-// eventKinds are all kinds of events in the order of the protocol, each with its noun: a kind that is new there is known here.
+// eventKinds are all kinds of events in the order of the protocol, each with its resource: a kind
+// that is new there is known here.
 var eventKinds = func() (kinds []eventKind) {
 	fields := (&quoratev1.Event{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
 	for i := range fields.Len() {
 		name := string(fields.Get(i).Name())
 		first, _, _ := strings.Cut(name, "_")
-		kinds = append(kinds, eventKind{Name: name, Words: strings.ReplaceAll(name, "_", " "), Noun: cmp.Or(nounOfKind[name], first)})
+		kinds = append(kinds, eventKind{Name: name, Words: strings.ReplaceAll(name, "_", " "), Resource: cmp.Or(resourceOfKind[name], first)})
 	}
 	return kinds
 }()
 
-type eventKind struct{ Name, Words, Noun string }
+type eventKind struct{ Name, Words, Resource string }
 
 // timelineView is a page of the timeline.
 type timelineView struct {
@@ -55,7 +58,7 @@ type timelineView struct {
 type timelineFilter struct {
 	// Given is what is filtered by now.
 	Given         arguments
-	Nouns         []string
+	Resources     []string
 	Kinds         []eventKind
 	Sets, Servers []string
 	Active        bool
@@ -131,7 +134,7 @@ func (r *reader) eventsRequest(revision uint64) (*quoratev1.ListEventsRequest, e
 		request.BeforeSequence = uint32(sequence)
 	}
 	for _, kind := range eventKinds {
-		if noun := r.arguments["noun"]; noun != "" && kind.Noun != noun {
+		if resource := r.arguments["noun"]; resource != "" && kind.Resource != resource {
 			continue
 		}
 		if name := r.arguments["kind"]; name != "" && kind.Name != name {
@@ -151,8 +154,8 @@ func (r *reader) eventsRequest(revision uint64) (*quoratev1.ListEventsRequest, e
 func (r *reader) filter(o *quoratev1.GetOverviewResponse) timelineFilter {
 	f := timelineFilter{Given: r.arguments, Kinds: eventKinds, Path: root + timelinePath}
 	for _, kind := range eventKinds {
-		if !slices.Contains(f.Nouns, kind.Noun) {
-			f.Nouns = append(f.Nouns, kind.Noun)
+		if !slices.Contains(f.Resources, kind.Resource) {
+			f.Resources = append(f.Resources, kind.Resource)
 		}
 	}
 	for _, set := range o.GetGeneration().GetTopology().GetSets() {

@@ -80,7 +80,7 @@ func inProcessContext(b *testing.B) context.Context {
 	return peer.NewContext(context.Background(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}, AuthInfo: &connection{caller: anonymous("")}})
 }
 
-// The partitions of benchmarks (partitions.md §5), and how many places they are at.
+// The partitions of benchmarks, and how many places they are at.
 const (
 	benchPartitions = 1_000_000
 	benchPlacements = 16
@@ -170,7 +170,8 @@ func processorTime(b *testing.B) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// BenchmarkResolve measures linearizable questions for 100 partitions each, through gRPC (platform.md §9): 500,000 keys/s are wanted.
+// BenchmarkResolve measures linearizable questions for 100 partitions each, through gRPC: 500,000
+// keys/s are wanted.
 func BenchmarkResolve(b *testing.B) {
 	const keys = 100
 	benchGroups(b, func(b *testing.B, h *harness) {

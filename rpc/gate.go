@@ -31,7 +31,7 @@ func (g *gateService) CheckGate(ctx context.Context, request *quoratev1.CheckGat
 	return &quoratev1.CheckGateResponse{Header: header, Placement: found.GetWritePlacement(), Epoch: found.GetEpoch()}, nil
 }
 
-// passes says whether whoever resolved a partition at an epoch may write to it now (partitions.md §1).
+// passes says whether whoever resolved a partition at an epoch may write to it now.
 func passes(now *quoratev1.Resolution, epoch uint64) bool {
 	return now.GetWritePlacement() != "" && now.GetEpoch() == epoch
 }
@@ -62,7 +62,7 @@ func checkGates(state *fsm.State, header *quoratev1.ResponseHeader, request *quo
 
 // StreamGates is CheckGates for many requests on one stream.
 func (g *gateService) StreamGates(stream quoratev1.GateService_StreamGatesServer) error {
-	return (&questions[quoratev1.StreamGatesRequest, quoratev1.StreamGatesResponse]{
+	return (&requestStream[quoratev1.StreamGatesRequest, quoratev1.StreamGatesResponse]{
 		server: g.server, stream: stream,
 		options: func(q *quoratev1.StreamGatesRequest) *quoratev1.ReadOptions { return q.GetRequest().GetRead() },
 		keys:    func(q *quoratev1.StreamGatesRequest) int { return len(q.GetRequest().GetChecks()) },

@@ -10,9 +10,10 @@ import (
 	"quorate/pki"
 )
 
-// InProcess returns a connection to the services on which every call is made for who, whom another endpoint of this member has
-// identified: OPC UA methods change state by it, so that roles, validation and audit stand at one door (architecture.md). Address
-// says where the caller came from; it is for the records. The connection is the server's and ends with it.
+// InProcess returns a connection to the services on which every call is made for who, whom another
+// endpoint of this member has identified: OPC UA methods change state by it, so that roles,
+// validation and audit are in one place. Address says where the caller came from; it is for the
+// records. The connection is the server's and ends with it.
 func (s *Server) InProcess(who pki.Identity, address string) (grpc.ClientConnInterface, error) {
 	md, err := forward(caller{name: who.Name, role: who.Role, member: who.Member, address: address})
 	if err != nil {

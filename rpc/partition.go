@@ -138,7 +138,7 @@ func (p *partitionService) Resolve(ctx context.Context, request *quoratev1.Resol
 
 // StreamResolve is Resolve for many requests on one stream.
 func (p *partitionService) StreamResolve(stream quoratev1.PartitionService_StreamResolveServer) error {
-	return (&questions[quoratev1.StreamResolveRequest, quoratev1.StreamResolveResponse]{
+	return (&requestStream[quoratev1.StreamResolveRequest, quoratev1.StreamResolveResponse]{
 		server: p.server, stream: stream,
 		options: func(q *quoratev1.StreamResolveRequest) *quoratev1.ReadOptions { return q.GetRequest().GetRead() },
 		keys:    func(q *quoratev1.StreamResolveRequest) int { return len(q.GetRequest().GetPartitions()) },

@@ -27,26 +27,27 @@ const (
 	lasting    = 400 * time.Millisecond
 )
 
-// stage is a group of simulated servers, real managers on real raft in virtual time, whose levels are watched.
-type stage struct {
+// simGroup is a group of simulated servers, real managers on real raft in virtual time, whose
+// levels are watched.
+type simGroup struct {
 	*sim.World
 	t       *testing.T
 	servers *sim.Servers
 	hooks   bool
 
 	mu   sync.Mutex
-	seen []sighting
+	seen []levelSample
 }
 
-// sighting is the level of a server since a moment.
-type sighting struct {
+// levelSample is the level of a server since a moment.
+type levelSample struct {
 	at     time.Time
 	server string
 	level  uint32
 }
 
 // Apply implements redundancy.Applier.
-func (s *stage) Apply(ctx context.Context, _ redundancy.Apply) (string, error) {
+func (s *simGroup) Apply(ctx context.Context, _ redundancy.Apply) (string, error) {
 	select {
 	case <-time.After(applyTakes):
 		return "", nil
@@ -55,8 +56,8 @@ func (s *stage) Apply(ctx context.Context, _ redundancy.Apply) (string, error) {
 	}
 }
 
-func openStage(t *testing.T, hooks bool) *stage {
-	s := &stage{World: sim.NewWorld(5, node.LAN, node.Limits{}), t: t, hooks: hooks}
+func openSimGroup(t *testing.T, hooks bool) *simGroup {
+	s := &simGroup{World: sim.NewWorld(5, node.LAN, node.Limits{}), t: t, hooks: hooks}
 	if hooks {
 		s.Applier = s
 	}
@@ -75,7 +76,7 @@ func openStage(t *testing.T, hooks bool) *stage {
 	if s.servers, err = sim.NewServers(s.World, sim.NoMutant, func(id string, _, after redundancy.Level) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.seen = append(s.seen, sighting{time.Now(), id, uint32(after.Value)})
+		s.seen = append(s.seen, levelSample{time.Now(), id, uint32(after.Value)})
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -96,10 +97,10 @@ func openStage(t *testing.T, hooks bool) *stage {
 	return s
 }
 
-func (s *stage) state() *fsm.State { return s.Node(s.Leader(5 * time.Second)).Local().State }
+func (s *simGroup) state() *fsm.State { return s.Node(s.Leader(5 * time.Second)).Local().State }
 
 // propose proposes what must not fail, and may be refused.
-func (s *stage) propose(c *logv1.Command) *logv1.Outcome {
+func (s *simGroup) propose(c *logv1.Command) *logv1.Outcome {
 	s.t.Helper()
 	c.RequestId, c.Actor = fmt.Sprint("r", s.state().Revision()), &quoratev1.Actor{Name: "ann", Role: "operator"}
 	o, err := s.Node(s.Leader(5*time.Second)).Propose(s.t.Context(), c)
@@ -115,12 +116,12 @@ type draft struct {
 	force bool
 }
 
-func (s *stage) publishOf(d draft) *logv1.PublishTopology {
+func (s *simGroup) publishOf(d draft) *logv1.PublishTopology {
 	return &logv1.PublishTopology{ExpectedGeneration: s.state().CurrentGeneration().GetNumber(), Topology: &quoratev1.Topology{Sets: d.sets}, Force: d.force}
 }
 
 // put publishes a draft as it is planned, and returns why plan and publish refuse it, which they do for the same reason.
-func (s *stage) put(d draft) (planned []*quoratev1.PlannedRollout, reason string) {
+func (s *simGroup) put(d draft) (planned []*quoratev1.PlannedRollout, reason string) {
 	s.t.Helper()
 	publish := s.publishOf(d)
 	planned, err := planRollouts(s.state(), publish)
@@ -136,7 +137,7 @@ func (s *stage) put(d draft) (planned []*quoratev1.PlannedRollout, reason string
 }
 
 // settle waits until every roll-out is done, and a little longer.
-func (s *stage) settle() {
+func (s *simGroup) settle() {
 	s.t.Helper()
 	if !sim.Until(2*time.Minute, func() bool {
 		for _, r := range s.state().Rollouts() {
@@ -152,7 +153,7 @@ func (s *stage) settle() {
 }
 
 // shown are the levels that some servers showed side by side since a moment, for as long as they lasted.
-func (s *stage) shown(since time.Time, servers []string) []string {
+func (s *simGroup) shown(since time.Time, servers []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	levels := map[string]uint32{}
@@ -165,7 +166,7 @@ func (s *stage) shown(since time.Time, servers []string) []string {
 	}
 	var shown []string
 	from := since
-	for _, x := range append(slices.Clone(s.seen), sighting{at: time.Now()}) {
+	for _, x := range append(slices.Clone(s.seen), levelSample{at: time.Now()}) {
 		if x.at.After(since) && (x.server == "" || slices.Contains(servers, x.server)) {
 			if x.at.Sub(from) >= lasting {
 				shown = append(shown, list())
@@ -179,7 +180,7 @@ func (s *stage) shown(since time.Time, servers []string) []string {
 
 // compare compares what a plan predicted for each set with what happened. Some steps pass at once and may not be seen; nothing may be seen that was not
 // predicted.
-func (s *stage) compare(since time.Time, planned []*quoratev1.PlannedRollout) {
+func (s *simGroup) compare(since time.Time, planned []*quoratev1.PlannedRollout) {
 	s.t.Helper()
 	for _, rollout := range planned {
 		var servers, all, must []string
@@ -201,7 +202,7 @@ func (s *stage) compare(since time.Time, planned []*quoratev1.PlannedRollout) {
 }
 
 // levels are those of a step. The first apply of a server that has a hook is one with a dip.
-func (s *stage) levels(step *quoratev1.PlannedStep) string {
+func (s *simGroup) levels(step *quoratev1.PlannedStep) string {
 	var b strings.Builder
 	for _, level := range step.GetLevels() {
 		value := level.GetLevel()
@@ -268,7 +269,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 	for name, c := range map[string]struct {
 		first, then draft
 		// before happens between the two.
-		before func(s *stage)
+		before func(s *simGroup)
 		// steps are the actions of the first set's plan, and refused is why there is none.
 		steps, refused string
 	}{
@@ -292,7 +293,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		"two Primaries come together": {first: only(lineOf("line-a", nil, "m1", "m2"), lineOf("line-b", nil, "m3")), then: only(lineOf("line-a", nil, "m1", "m3")), refused: fsm.ReasonServingHeld},
 		"a Backup in maintenance": {
 			first: only(lineOf("line-a", handover(), "m1", "m2", "m3")), then: draft{[]*quoratev1.RedundantSet{lineOf("line-a", handover(), "m1", "m2", "m3")}, true},
-			before: func(s *stage) {
+			before: func(s *simGroup) {
 				s.propose(&logv1.Command{Body: &logv1.Command_SetMaintenance{SetMaintenance: &logv1.SetMaintenance{Server: "m2", Active: true}}})
 				time.Sleep(time.Second)
 			},
@@ -300,7 +301,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		},
 		"in the middle of an apply": {
 			first: only(lineOf("line-a", nil, "m1", "m2")), then: only(lineOf("line-a", &quoratev1.RedundancyPolicies{StandIn: 210}, "m1", "m2")),
-			before: func(s *stage) {
+			before: func(s *simGroup) {
 				s.put(draft{[]*quoratev1.RedundantSet{lineOf("line-a", nil, "m1", "m2")}, true})
 				time.Sleep(applyTakes / 2)
 			},
@@ -308,7 +309,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		},
 		"while another set applies": {
 			first: only(lineOf("line-a", nil, "m1", "m2")), then: only(lineOf("line-a", nil, "m1", "m2"), lineOf("line-b", nil, "m3", "m4")),
-			before: func(s *stage) {
+			before: func(s *simGroup) {
 				s.put(draft{[]*quoratev1.RedundantSet{lineOf("line-a", nil, "m1", "m2")}, true})
 				time.Sleep(applyTakes / 2)
 			},
@@ -317,7 +318,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := openStage(t, true)
+				s := openSimGroup(t, true)
 				s.put(c.first)
 				s.settle()
 				if c.before != nil {
@@ -351,7 +352,7 @@ func TestPlanIsWhatHappensAtRandom(t *testing.T) {
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 7))
-			s := openStage(t, seed%2 == 0)
+			s := openSimGroup(t, seed%2 == 0)
 			for range 6 {
 				began := time.Now()
 				switch planned, reason := s.put(randomDraft(rng)); reason {

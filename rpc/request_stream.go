@@ -12,12 +12,13 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// questions serves a stream on which the caller asks, and goes on asking while it waits for answers. The answers come in the order of the questions.
+// requestStream serves a stream on which the caller asks, and goes on asking while it waits for
+// answers. The answers come in the order of the questions.
 //
 // What waits together is answered together: questions gather while one batch is being read for and answered, and then all of them share one confirmation
 // of leadership, which begins after the last of them came. A caller that takes no answers is not read from beyond MaxQuestions, so that all it holds
 // here are these and their answers; no view of the state is kept while anything is being sent.
-type questions[Q, A any] struct {
+type requestStream[Q, A any] struct {
 	server *Server
 	stream grpc.BidiStreamingServer[Q, A]
 	// options and keys say how a question wants to be read for, and how much it asks for.
@@ -30,7 +31,7 @@ type questions[Q, A any] struct {
 const batchKeys = fsm.MaxPartitionBatch
 
 // serve answers until the caller has asked all that it will, or the stream ends.
-func (q *questions[Q, A]) serve() error {
+func (q *requestStream[Q, A]) serve() error {
 	ctx := q.stream.Context()
 	waiting := make(chan *Q, q.server.config.Limits.MaxQuestions)
 	// open has a place for each question that was read and not yet answered.
@@ -63,7 +64,7 @@ func (q *questions[Q, A]) serve() error {
 }
 
 // receive takes questions until there are no more, which is no error.
-func (q *questions[Q, A]) receive(ctx context.Context, waiting chan<- *Q, open chan<- struct{}) error {
+func (q *requestStream[Q, A]) receive(ctx context.Context, waiting chan<- *Q, open chan<- struct{}) error {
 	for {
 		select {
 		case open <- struct{}{}:
@@ -109,7 +110,7 @@ func gather[Q any](ctx context.Context, waiting <-chan *Q, keys func(*Q) int) ([
 
 // answers answers a batch. A linearizable question is answered from the view of one before it, if that was confirmed for the batch and is as new as the
 // question wants it: the confirmation began after all of the batch had come.
-func (q *questions[Q, A]) answers(ctx context.Context, batch []*Q) ([]*A, error) {
+func (q *requestStream[Q, A]) answers(ctx context.Context, batch []*Q) ([]*A, error) {
 	answers := make([]*A, 0, len(batch))
 	var latest node.View
 	confirmed := false

@@ -329,7 +329,7 @@ func TestGather(t *testing.T) {
 func TestAnOldViewIsReadAgain(t *testing.T) {
 	reads := 0
 	state := manyPartitions(t, 2)
-	q := &questions[quoratev1.ResolveRequest, quoratev1.ResolveResponse]{
+	q := &requestStream[quoratev1.ResolveRequest, quoratev1.ResolveResponse]{
 		server: &Server{config: Config{Node: &scripted{read: func(context.Context) (node.View, error) {
 			if reads++; reads == 1 {
 				return node.View{State: fsm.New()}, nil

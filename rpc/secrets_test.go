@@ -19,19 +19,19 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// journal keeps everything that is logged, and may be written to from many goroutines.
-type journal struct {
+// logBuffer keeps everything that is logged, and may be written to from many goroutines.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.Write(p)
 }
 
-func (j *journal) String() string {
+func (j *logBuffer) String() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.String()
@@ -98,7 +98,7 @@ func TestWithoutSecrets(t *testing.T) {
 
 // TestSessionsAreShownNowhere uses sessions in every way, right and wrong, and then looks for them in all that the member ever says.
 func TestSessionsAreShownNowhere(t *testing.T) {
-	log := &journal{}
+	log := &logBuffer{}
 	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	h := serve(t, Config{Node: openGroup(t, 1, node.Limits{})[0], Logger: logger})
 	trail := auditTo(logger)

@@ -27,7 +27,7 @@ import (
 )
 
 // Keepalive of gRPC connections: a peer that vanished is found out within 40 s, and one that pings more often than this
-// is shown the door.
+// is disconnected.
 const (
 	keepaliveTime    = 30 * time.Second
 	keepaliveTimeout = 10 * time.Second

@@ -11,30 +11,31 @@ import (
 	"quorate/pki"
 )
 
-// roomKey names a room: what is looked at, and with which role.
-type roomKey struct {
+// liveViewKey names a live view: what is looked at, and with which role.
+type liveViewKey struct {
 	role pki.Role
 	path string
 }
 
-// rooms holds a room for each screen that somebody looks at.
-type rooms struct {
+// liveViews holds a live view for each screen that somebody looks at.
+type liveViews struct {
 	server  *Server
 	running sync.WaitGroup
 	closing chan struct{}
-	gate    gate
+	streams streamCount
 
 	mu     sync.Mutex
 	closed bool
-	open   map[roomKey]*room
+	open   map[liveViewKey]*liveView
 }
 
-// room renders one screen for all who look at it with the same role, and keeps the last rendering alone: there is no queue that a slow visitor could fill.
-type room struct {
-	key  roomKey
+// liveView renders one screen for all who look at it with the same role, and keeps the last
+// rendering alone: there is no queue that a slow visitor could fill.
+type liveView struct {
+	key  liveViewKey
 	stop context.CancelFunc
-	poke chan struct{}
-	// visitors is guarded by rooms.
+	wake chan struct{}
+	// visitors is guarded by liveViews.
 	visitors int
 
 	mu sync.Mutex
@@ -46,46 +47,47 @@ type room struct {
 	next         chan struct{} // closed when the version moves
 }
 
-// join enters a room, which begins to render with its first visitor. It returns nil once the server closes.
-func (rs *rooms) join(key roomKey, sc screen, a arguments) *room {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	if rs.closed {
+// join enters a live view, which begins to render with its first visitor. It returns nil once the
+// server closes.
+func (vs *liveViews) join(key liveViewKey, sc screen, a arguments) *liveView {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	if vs.closed {
 		return nil
 	}
-	r := rs.open[key]
+	r := vs.open[key]
 	if r == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		r = &room{key: key, stop: cancel, poke: make(chan struct{}, 1), next: make(chan struct{})}
-		rs.open[key] = r
-		rs.running.Go(func() { r.run(ctx, rs.server, sc, a) })
+		r = &liveView{key: key, stop: cancel, wake: make(chan struct{}, 1), next: make(chan struct{})}
+		vs.open[key] = r
+		vs.running.Go(func() { r.run(ctx, vs.server, sc, a) })
 	}
 	r.visitors++
 	return r
 }
 
-// leave leaves a room, which ends with its last visitor.
-func (rs *rooms) leave(r *room) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
+// leave leaves a live view, which ends with its last visitor.
+func (vs *liveViews) leave(r *liveView) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
 	if r.visitors--; r.visitors == 0 {
 		r.stop()
-		delete(rs.open, r.key)
+		delete(vs.open, r.key)
 	}
 }
 
-// close ends all rooms and waits for them. The streams end by themselves.
-func (rs *rooms) close() {
-	rs.mu.Lock()
-	if !rs.closed {
-		rs.closed = true
-		close(rs.closing)
+// close ends all live views and waits for them. The streams end by themselves.
+func (vs *liveViews) close() {
+	vs.mu.Lock()
+	if !vs.closed {
+		vs.closed = true
+		close(vs.closing)
 	}
-	for _, r := range rs.open {
+	for _, r := range vs.open {
 		r.stop()
 	}
-	rs.mu.Unlock()
-	rs.running.Wait()
+	vs.mu.Unlock()
+	vs.running.Wait()
 }
 
 // pauseShare is how many times as long as a rendering took the pause after it is, so that a page costs a member a quarter of one core at most while everything
@@ -96,10 +98,10 @@ const pauseShare = 3
 //
 // What moves a page is pushed: Changed tells of everything in the log, which has every member's changes of level within a moment of their happening; Subscribe
 // tells of this member's own level, also while there is no leader to record it.
-func (r *room) run(ctx context.Context, s *Server, sc screen, a arguments) {
+func (r *liveView) run(ctx context.Context, s *Server, sc screen, a arguments) {
 	defer s.config.Subscribe(func() {
 		select {
-		case r.poke <- struct{}{}:
+		case r.wake <- struct{}{}:
 		default: // It was not taken yet.
 		}
 	})()
@@ -125,14 +127,14 @@ func (r *room) run(ctx context.Context, s *Server, sc screen, a arguments) {
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-r.poke:
+		case <-r.wake:
 		case <-alarm.C:
 		}
 	}
 }
 
 // refresh renders once. It reads as no visitor in particular, but with the role that all of them have.
-func (r *room) refresh(ctx context.Context, s *Server, sc screen, a arguments) {
+func (r *liveView) refresh(ctx context.Context, s *Server, sc screen, a arguments) {
 	who := pki.Identity{Name: "page", Role: r.key.role}
 	conn, err := s.config.Connect(who, s.config.Member)
 	if err != nil {
@@ -149,7 +151,7 @@ func (r *room) refresh(ctx context.Context, s *Server, sc screen, a arguments) {
 }
 
 // publish makes a rendering the current one, if it differs.
-func (r *room) publish(page rendering) {
+func (r *liveView) publish(page rendering) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var delta []byte
@@ -171,7 +173,7 @@ func (r *room) publish(page rendering) {
 
 // since returns what somebody has to be sent who has seen a version: nothing, the last step, or, to whoever is further behind, the whole. Next is closed when
 // there is more.
-func (r *room) since(seen uint64) (message []byte, version uint64, next <-chan struct{}) {
+func (r *liveView) since(seen uint64) (message []byte, version uint64, next <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {

@@ -9,14 +9,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// trouble is why something can't be shown or was not done.
-type trouble struct {
+// pageError is why something can't be shown or was not done.
+type pageError struct {
 	Title, Message string
 	// Field is which one of what was given is wrong, Reason the stable name of the error; both may be empty.
 	Field, Reason string
-	// Current is the generation that is current instead of the one that was expected; 0 if that isn't the trouble.
+	// Current is the generation that is current instead of the one that was expected; 0 if that
+	// isn't the error.
 	Current uint64
-	// Epoch and Phase are what a partition is at, where it was expected elsewhere or otherwise; empty if that isn't the trouble.
+	// Epoch and Phase are what a partition is at, where it was expected elsewhere or otherwise;
+	// empty if that isn't the error.
 	Epoch, Phase string
 	// Advice says what to do about it; it may be empty.
 	Advice string
@@ -26,8 +28,8 @@ type trouble struct {
 	status codes.Code
 }
 
-func wrongField(field, message string) *trouble {
-	return &trouble{Title: "The form is not right", Field: field, Message: message, Code: http.StatusBadRequest}
+func wrongField(field, message string) *pageError {
+	return &pageError{Title: "The form is not right", Field: field, Message: message, Code: http.StatusBadRequest}
 }
 
 // Reasons that mean more to who looks than their text does.
@@ -57,10 +59,10 @@ var titles = map[codes.Code]struct {
 	codes.Canceled:           {"It was interrupted", http.StatusServiceUnavailable},
 }
 
-// troubleOf makes an error of a service fit to be shown.
-func troubleOf(err error) *trouble {
+// pageErrorOf makes an error of a service fit to be shown.
+func pageErrorOf(err error) *pageError {
 	st := status.Convert(err)
-	t := &trouble{Title: "Something went wrong", Message: st.Message(), Code: http.StatusInternalServerError, status: st.Code()}
+	t := &pageError{Title: "Something went wrong", Message: st.Message(), Code: http.StatusInternalServerError, status: st.Code()}
 	if known, ok := titles[st.Code()]; ok {
 		t.Title, t.Code = known.title, known.code
 	}
@@ -114,7 +116,7 @@ func refusal(code codes.Code, field, message string) error {
 }
 
 // again tells whether the same form may be sent once more: what it asks for was not refused.
-func (t *trouble) again() bool {
+func (t *pageError) again() bool {
 	switch t.status {
 	case codes.Unknown, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Internal, codes.ResourceExhausted:
 		return true
@@ -123,12 +125,12 @@ func (t *trouble) again() bool {
 }
 
 // fail answers with nothing but what is wrong.
-func (s *Server) fail(w http.ResponseWriter, r *http.Request, t *trouble) {
+func (s *Server) fail(w http.ResponseWriter, r *http.Request, t *pageError) {
 	if inDialog(r) {
-		s.write(w, r, t.Code, "confirmation", confirmation{plan: plan{Title: t.Title, Back: root}, Trouble: t, Dialog: true})
+		s.write(w, r, t.Code, "confirmation", confirmation{plan: plan{Title: t.Title, Back: root}, Error: t, Dialog: true})
 		return
 	}
 	l := s.layout(r, t.Title)
-	l.Trouble = t
+	l.Error = t
 	s.write(w, r, t.Code, "page", l)
 }
