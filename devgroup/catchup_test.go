@@ -10,9 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
-
-const catchUpPort = 23700
 
 var missed = flag.Int("missed", 200, "entries of 50 KB that the member of TestCatchUpAtTenMbit misses")
 
@@ -26,12 +25,12 @@ func TestCatchUpAtTenMbit(t *testing.T) {
 	}
 	binary, err := Built()
 	must(err)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	var log Output
 	// A snapshot would bring the member up to date in the end, whatever becomes of entries.
 	noSnapshots := map[string]any{"storage": map[string]any{"snapshotEntries": 1 << 20}}
-	w, err := StartWired(ctx, Options{Binary: binary, Data: t.TempDir(), BasePort: catchUpPort, Log: &log}, noSnapshots)
+	w, err := StartWired(ctx, Options{Binary: binary, Data: t.TempDir(), BasePort: testkit.Ports(t), Log: &log}, noSnapshots)
 	must(err)
 	defer func() {
 		if err := w.Stop(); err != nil || t.Failed() {

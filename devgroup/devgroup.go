@@ -30,12 +30,16 @@ import (
 
 const (
 	// StartLimit is how long a group may take until it is ready.
-	StartLimit = 30 * time.Second
+	StartLimit = time.Minute
 	// StopLimit is how long a group may take to stop after an interrupt, before it is killed.
 	StopLimit = 15 * time.Second
 	// pollInterval is how often a condition is looked at that nothing tells of.
 	pollInterval = 10 * time.Millisecond
 )
+
+// SteadyLeader is a setting for tests that do not expect an election: with it, the stalls of a busy
+// machine start none.
+const SteadyLeader = "raft.heartbeatTimeout=1s"
 
 // Options say which group to start.
 type Options struct {

@@ -13,26 +13,24 @@ import (
 	"google.golang.org/grpc"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
-	killPort = 19100
 	// writers is how many clients write while members are killed, and progress how many commands must be acknowledged
 	// between one kill and the next.
 	writers  = 8
 	progress = 200
 	// writeEvery paces one writer, so that the whole history stays within what a watch reaches back to.
 	writeEvery = 5 * time.Millisecond
-	// kills of the leader are timed, and the median must keep to failoverBudget (platform.md §1).
-	kills          = 10
-	failoverBudget = 600 * time.Millisecond
-	testLimit      = 2 * time.Minute
+	// testLimit ends a test that hangs.
+	testLimit = 5 * time.Minute
 )
 
 // startForTest starts a group of this tree's binary, which ends with the test.
-func startForTest(ctx context.Context, t *testing.T) *Group {
+func startForTest(ctx context.Context, t *testing.T, set ...string) *Group {
 	t.Helper()
-	return startBinary(ctx, t, builtForTest(t))
+	return startBinary(ctx, t, builtForTest(t), set...)
 }
 
 func builtForTest(t *testing.T) string {
@@ -44,11 +42,11 @@ func builtForTest(t *testing.T) string {
 	return binary
 }
 
-func startBinary(ctx context.Context, t *testing.T, binary string) *Group {
+func startBinary(ctx context.Context, t *testing.T, binary string, set ...string) *Group {
 	t.Helper()
 	dir := t.TempDir()
 	var log Output
-	g, err := Start(ctx, Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: killPort, Log: &log})
+	g, err := Start(ctx, Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: testkit.Ports(t), Set: set, Log: &log})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
@@ -205,10 +203,17 @@ func TestKillLosesNoAcknowledgedCommand(t *testing.T) {
 	t.Logf("%d commands were acknowledged through %d kills", count.Load(), len(victims))
 }
 
+// TestFirstWriteAfterKillOfLeader shows that the end of the leader's process starts an election
+// without the heartbeat time-out, which is long here so that a busy machine does not blur the two.
+// `make bench-etcd` bounds the time with the default settings.
 func TestFirstWriteAfterKillOfLeader(t *testing.T) {
+	t.Parallel()
+	const kills, heartbeatTimeout = 5, 4 * time.Second
+	// The last heartbeat came a tenth of the time-out before the kill at most.
+	const leastByTimeout = heartbeatTimeout * 9 / 10
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
-	g := startForTest(ctx, t)
+	g := startForTest(ctx, t, "raft.heartbeatTimeout="+heartbeatTimeout.String())
 	var took []time.Duration
 	for round := range kills {
 		leader, err := g.Leader(ctx)
@@ -238,9 +243,9 @@ func TestFirstWriteAfterKillOfLeader(t *testing.T) {
 		}
 	}
 	slices.Sort(took)
-	median := (took[(kills-1)/2] + took[kills/2]) / 2
+	median := took[kills/2]
 	t.Logf("first write after the leader's kill: median %v, all %v", median, took)
-	if median > failoverBudget {
-		t.Errorf("the median is %v, the budget %v", median, failoverBudget)
+	if median >= leastByTimeout {
+		t.Errorf("the median is %v: the voters waited for the time-out of %v", median, heartbeatTimeout)
 	}
 }

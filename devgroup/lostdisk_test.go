@@ -2,6 +2,7 @@ package devgroup
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // operator works on a group as a person does: with the command line, kill and rm.
@@ -20,7 +22,7 @@ type operator struct {
 
 func newOperator(t *testing.T, binary string) operator {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	t.Cleanup(cancel)
 	return operator{startBinary(ctx, t, binary), t, ctx}
 }
@@ -44,13 +46,13 @@ func (o operator) run(at, command string) (string, error) {
 func (o operator) until(at, command, prints string) {
 	o.t.Helper()
 	last := ""
-	if waitUntil(o.ctx, command, func() bool {
+	if !testkit.Within(testkit.Patience, func() bool {
 		out, err := o.run(at, command)
 		if out != "" {
 			last = out
 		}
 		return err == nil && strings.Contains(out, prints)
-	}) != nil {
+	}) {
 		o.t.Fatalf("%s at %s never printed %q, but:\n%s", command, at, prints, last)
 	}
 }
@@ -94,6 +96,7 @@ func (o operator) allHave(partition string) {
 
 // TestLostDisk starts each member in turn on an empty disk, with its configuration as it was, beside the one that missed a write.
 func TestLostDisk(t *testing.T) {
+	t.Parallel()
 	o := newOperator(t, builtForTest(t))
 	for i, m := range o.Members {
 		lost, whole, lagging := m.ID, o.Members[(i+1)%3].ID, o.Members[(i+2)%3].ID
@@ -111,6 +114,7 @@ func TestLostDisk(t *testing.T) {
 }
 
 func TestTwoLostDisks(t *testing.T) {
+	t.Parallel()
 	o := newOperator(t, builtForTest(t))
 	o.create("m1", "p1")
 	o.allHave("p1")
@@ -130,6 +134,7 @@ func TestTwoLostDisks(t *testing.T) {
 }
 
 func TestOldDisk(t *testing.T) {
+	t.Parallel()
 	o := newOperator(t, builtForTest(t))
 	o.kill("m1")
 	o.must(exec.Command("cp", "-a", o.disk("m1"), o.disk("old")).Run())
@@ -137,13 +142,13 @@ func TestOldDisk(t *testing.T) {
 	o.start("m1")
 	m3 := quoratev1.NewMemberServiceClient(dialAll(t, o.Members[2:])[0])
 	var after uint64
-	o.must(waitUntil(o.ctx, "m3 knows that m1 has p0", func() bool {
+	testkit.Eventually(o.t, "m3 knows that m1 has p0", func() bool {
 		list, err := m3.ListMembers(o.ctx, &quoratev1.ListMembersRequest{})
 		if after == 0 {
 			after = list.GetHeader().GetRevision()
 		}
 		return err == nil && list.GetMembers()[0].GetKnownRevision() >= after
-	}))
+	})
 	o.kill("m3")
 	o.create("m2", "p1")
 	o.kill("m1", "m2")
@@ -156,13 +161,12 @@ func TestOldDisk(t *testing.T) {
 }
 
 func TestRemovedMemberEnds(t *testing.T) {
+	t.Parallel()
 	o := newOperator(t, builtForTest(t))
-	ctx, cancel := context.WithTimeout(o.ctx, StartLimit)
-	defer cancel()
-	o.must(waitUntil(ctx, "m3 has ended", func() bool {
+	testkit.Eventually(o.t, "m3 has ended", func() bool {
 		o.run("m1", "member remove m3 --yes")
 		return o.PID("m3") == 0
-	}))
+	})
 	out, err := exec.CommandContext(o.ctx, o.options.Binary, "serve", "--config", o.disk("m3")+".yaml").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "this member was removed from the group") {
 		t.Errorf("started again: %v\n%s", err, out)
@@ -170,8 +174,10 @@ func TestRemovedMemberEnds(t *testing.T) {
 }
 
 func TestAddOfNobodyIsRefused(t *testing.T) {
+	t.Parallel()
 	o := newOperator(t, builtForTest(t))
-	if out, err := o.run("m1", "member add m4 127.0.0.1:19139 --timeout 30s"); err == nil || !strings.Contains(out, "start it first") {
+	unused := fmt.Sprint("127.0.0.1:", o.options.BasePort+testkit.PortBlock-1)
+	if out, err := o.run("m1", "member add m4 "+unused+" --timeout 30s"); err == nil || !strings.Contains(out, "start it first") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	o.create("m1", "p1")

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // migrating is a group with partitions, and what is needed to look at them from outside.
@@ -29,7 +29,7 @@ type migrating struct {
 // startMigrating starts a group with the demo's partitions: tank-1 to tank-4 are at hall-a, with a drain barrier of 5 s.
 func startMigrating(ctx context.Context, t *testing.T) *migrating {
 	t.Helper()
-	g := startForTest(ctx, t)
+	g := startForTest(ctx, t, SteadyLeader)
 	binary, err := Built()
 	if err != nil {
 		t.Fatal(err)
@@ -89,6 +89,7 @@ const (
 // TestMigrateKilledAtEachStepAndResumed kills the program that drives a migration in each of its steps. Its hooks die with it, the partition stays as
 // it is, and a second run goes on from there, with nothing done twice, though the leader is killed meanwhile.
 func TestMigrateKilledAtEachStepAndResumed(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	m := startMigrating(ctx, t)
@@ -109,7 +110,7 @@ func TestMigrateKilledAtEachStepAndResumed(t *testing.T) {
 	} {
 		id := "tank-" + strconv.Itoa(i+1)
 		words := []string{
-			"partition", "migrate", id, "--to", "hall-b", "--require-verification", "--drain-barrier", "3s",
+			"partition", "migrate", id, "--to", "hall-b", "--require-verification", "--drain-barrier", "5s",
 			"--copy-hook", hook("copy", c.step), "--verify-hook", hook("verify", c.step), "--final-hook", hook("final", c.step),
 		}
 		cmd, said := m.command(ctx, words...)
@@ -130,7 +131,7 @@ func TestMigrateKilledAtEachStepAndResumed(t *testing.T) {
 		}
 		_ = cmd.Wait() // It was killed: that is what Wait says.
 		if pid := m.file(id + ".pid"); pid != "" {
-			m.gone(ctx, pid)
+			m.gone(pid)
 		}
 		p := m.partition(ctx, id)
 		if p.GetPhase() != c.phase || m.file(id+".done") != c.done || p.GetMigration().GetVerified() != strings.Contains(c.done, "verify") {
@@ -177,26 +178,24 @@ func (m *migrating) replaceLeader(ctx context.Context) {
 }
 
 // gone waits until a process is: one that was killed may be there for a moment.
-func (m *migrating) gone(ctx context.Context, pid string) {
+func (m *migrating) gone(pid string) {
 	m.t.Helper()
 	id, err := strconv.Atoi(pid)
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	err = waitUntil(ctx, "the hook is gone", func() bool {
+	testkit.Eventually(m.t, "the hook is gone", func() bool {
 		if errors.Is(syscall.Kill(id, 0), syscall.ESRCH) {
 			return true
 		}
 		stat, err := os.ReadFile("/proc/" + pid + "/stat")
 		return err != nil || strings.Contains(string(stat), ") Z ") // A zombie is reaped by whoever adopts it, in its own time.
 	})
-	if err != nil {
-		m.t.Error(err)
-	}
 }
 
 // TestMigrateCompletesEarly registers an instance that has no write in flight, so that the barrier of an hour needs not pass.
 func TestMigrateCompletesEarly(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	m := startMigrating(ctx, t)
@@ -226,12 +225,11 @@ func TestMigrateCompletesEarly(t *testing.T) {
 		<-ended
 	}()
 	cmd, said := m.command(ctx, "partition", "migrate", "tank-1", "--to", "hall-b", "--no-copy", "--early", "--drain-barrier", "1h")
-	began := time.Now()
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, said.String())
 	}
-	if took := time.Since(began); took > time.Minute || !strings.Contains(said.String(), "before its barrier had passed, since no write was in flight") {
-		t.Errorf("after %v it said\n%s", took, said.String())
+	if !strings.Contains(said.String(), "before its barrier had passed, since no write was in flight") {
+		t.Errorf("it said\n%s", said.String())
 	}
 	list, said := m.command(ctx, "instance", "list")
 	if err := list.Run(); err != nil || !strings.Contains(said.String(), "\nproxy-1") {

@@ -14,7 +14,7 @@ import (
 
 // mover moves one partition to and fro, step by step, as its operator: it copies, cuts over and completes.
 type mover struct {
-	o             *ordeal
+	o             *faultyGroup
 	partition     string
 	from, to      string
 	barrier       time.Duration // 0 is that of the settings

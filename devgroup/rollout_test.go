@@ -13,11 +13,10 @@ import (
 	"google.golang.org/grpc"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 var publishes = flag.Int("publishes", 50, "how many publishes TestPublishesInARow makes; the long form is 1000")
-
-const rolloutPort = 18400
 
 // rolling is a group whose applies the test holds.
 type rolling struct {
@@ -45,7 +44,7 @@ func startRolling(ctx context.Context, t *testing.T, withHook bool) *rolling {
 		redundancy["applyHook"] = map[string]any{"command": []string{hooks.Command()}}
 	}
 	var log Output
-	w, err := StartWired(ctx, Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: rolloutPort, Log: &log}, map[string]any{"redundancy": redundancy})
+	w, err := StartWired(ctx, Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: testkit.Ports(t), Log: &log}, map[string]any{"redundancy": redundancy})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
@@ -75,13 +74,6 @@ func (r *rolling) must(err error) {
 func (r *rolling) hold(member string)      { r.t.Helper(); r.must(r.hooks.Hold(member)) }
 func (r *rolling) release(member string)   { r.t.Helper(); r.must(r.hooks.Release(member)) }
 func (r *rolling) begun(member string) int { return r.hooks.Begun(member) }
-
-func (r *rolling) await(what string, holds func() bool) {
-	r.t.Helper()
-	if err := waitUntil(r.ctx, what, holds); err != nil {
-		r.t.Fatal(err)
-	}
-}
 
 // ask asks member after member; a refusal ends the test.
 func ask[R any](r *rolling, call func(ctx context.Context, conn *grpc.ClientConn) (R, error)) R {
@@ -117,7 +109,7 @@ func (r *rolling) rollout() *quoratev1.Rollout {
 // settled waits until a generation is applied by all servers, and then wants the same of every member: one generation, and no lease open.
 func (r *rolling) settled(generation uint64) {
 	r.t.Helper()
-	r.await(fmt.Sprintf("generation %d is rolled out", generation), func() bool {
+	testkit.Eventually(r.t, fmt.Sprintf("generation %d is rolled out", generation), func() bool {
 		o := r.rollout()
 		if o.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_STOPPED {
 			r.t.Fatalf("the roll-out was stopped: %v", o)
@@ -125,7 +117,7 @@ func (r *rolling) settled(generation uint64) {
 		return o.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_DONE && o.GetGeneration() >= generation
 	})
 	for i, conn := range r.conns {
-		r.await(r.Members[i].ID+" shows that all is settled", func() bool {
+		testkit.Eventually(r.t, r.Members[i].ID+" shows that all is settled", func() bool {
 			ctx, cancel := context.WithTimeout(r.ctx, 2*time.Second)
 			defer cancel()
 			leases, err := quoratev1.NewLeaseServiceClient(conn).ListLeases(ctx, &quoratev1.ListLeasesRequest{})
@@ -148,6 +140,7 @@ func (r *rolling) settled(generation uint64) {
 
 // TestInterruptedRollouts breaks in on a roll-out at each of its steps, in every way: it is carried through all the same, each server in its turn.
 func TestInterruptedRollouts(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	r := startRolling(ctx, t, true)
@@ -160,7 +153,7 @@ func TestInterruptedRollouts(t *testing.T) {
 		r.must(r.Ready(ctx, id))
 	}
 	another := func(id string) {
-		r.await("there is another leader than "+id, func() bool {
+		testkit.Eventually(r.t, "there is another leader than "+id, func() bool {
 			for _, m := range r.Members {
 				if leader, err := leaderBy(ctx, m); m.ID != id && err == nil && leader != "" && leader != id {
 					return true
@@ -196,7 +189,7 @@ func TestInterruptedRollouts(t *testing.T) {
 			r.release(server)
 			m, err := r.Member(server)
 			r.must(err)
-			r.await(server+" has lost the group", func() bool {
+			testkit.Eventually(r.t, server+" has lost the group", func() bool {
 				id, err := leaderBy(ctx, m)
 				return err != nil || id == "" // It answers no more than what is confirmed by a majority.
 			})
@@ -214,7 +207,7 @@ func TestInterruptedRollouts(t *testing.T) {
 			generation = r.publish(set, generation)
 			for _, server := range []string{"m2", "m1"} {
 				before := map[string]int{"m1": m1, "m2": m2}[server]
-				r.await(server+" applies", func() bool { return r.begun(server) > before })
+				testkit.Eventually(r.t, server+" applies", func() bool { return r.begun(server) > before })
 				if server == "m2" && r.begun("m1") > m1 {
 					t.Errorf("%s at %s: m1 applied out of its turn", way.name, step)
 				}
@@ -231,6 +224,7 @@ func TestInterruptedRollouts(t *testing.T) {
 
 // TestFailedRollout has an apply fail: the roll-out stops, and goes on when it is resumed.
 func TestFailedRollout(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	r := startRolling(ctx, t, true)
@@ -240,7 +234,7 @@ func TestFailedRollout(t *testing.T) {
 	r.must(r.hooks.Fail("m2"))
 	began := r.begun("m1")
 	generation = r.publish(set, generation)
-	r.await("the roll-out is stopped", func() bool { return r.rollout().GetState() == quoratev1.RolloutState_ROLLOUT_STATE_STOPPED })
+	testkit.Eventually(r.t, "the roll-out is stopped", func() bool { return r.rollout().GetState() == quoratev1.RolloutState_ROLLOUT_STATE_STOPPED })
 	states := func() (all []string) {
 		for _, s := range r.rollout().GetServers() {
 			all = append(all, s.GetServer()+" "+s.GetState().String())
@@ -262,6 +256,7 @@ func TestFailedRollout(t *testing.T) {
 
 // TestPublishesInARow publishes without waiting for anything: now the roles are swapped, now the roll-out is forced.
 func TestPublishesInARow(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit+time.Duration(*publishes)*100*time.Millisecond)
 	defer cancel()
 	r := startRolling(ctx, t, false)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 var released = flag.String("released", "", "the quorate command of the last release; `make test-upgrade` builds it")
@@ -51,7 +52,7 @@ func TestUpgradeFromTheRelease(t *testing.T) {
 func (o operator) agreed() (group string) {
 	m1 := quoratev1.NewMemberServiceClient(dialAll(o.t, o.Members)[0])
 	var now uint64
-	o.must(waitUntil(o.ctx, "the digests are equal", func() bool {
+	testkit.Eventually(o.t, "the digests are equal", func() bool {
 		list, err := m1.ListMembers(o.ctx, &quoratev1.ListMembersRequest{})
 		if now == 0 {
 			now = list.GetHeader().GetRevision()
@@ -63,6 +64,6 @@ func (o operator) agreed() (group string) {
 			}
 		}
 		return err == nil
-	}))
+	})
 	return group
 }

@@ -5,9 +5,7 @@ package browser
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,15 +22,16 @@ import (
 
 	"quorate/devgroup"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { os.Exit(devgroup.RunTests(m)) }
 
 const (
 	// testLimit bounds each test, and stepLimit one thing that is waited for: on a machine that does much else.
-	testLimit = 3 * time.Minute
-	stepLimit = 20 * time.Second
-	// flipLimit is within what time a page shows a level that moved (redundancy.md §8).
+	testLimit = 10 * time.Minute
+	stepLimit = testkit.Patience
+	// flipLimit is within what time a page shows a level that moved, on an idle machine.
 	flipLimit = time.Second
 )
 
@@ -144,18 +143,12 @@ func (b *tab) until(expression string) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, stepLimit)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		holds, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
-		if err == nil && holds {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			b.t.Fatalf("waiting until %s: %v\nthe page says:\n%s", expression, err, b.text())
-		}
+	var err error
+	if !testkit.Within(stepLimit, func() (holds bool) {
+		holds, err = chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
+		return err == nil && holds
+	}) {
+		b.t.Fatalf("waiting until %s: %v\nthe page says:\n%s", expression, err, b.text())
 	}
 }
 
@@ -226,16 +219,13 @@ func startPlant(t *testing.T) *plant {
 	if err != nil {
 		t.Fatal(err)
 	}
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	t.Cleanup(cancel)
 	var log devgroup.Output
 	g, err := devgroup.Start(ctx, devgroup.Options{
 		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: base, Log: &log,
-		Set: []string{"redundancy.probeInterval=250ms", "redundancy.recoverDwell=1s"},
+		Set: []string{"redundancy.probeInterval=250ms", "redundancy.recoverDwell=1s", devgroup.SteadyLeader},
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
@@ -294,27 +284,6 @@ func (p *plant) events(member, kind string) []*quoratev1.Event {
 		p.t.Fatal(err)
 	}
 	return answer.GetEvents()
-}
-
-// freePorts returns a base such that base+1 to base+40 were free a moment ago, below the range that the system hands out by itself.
-func freePorts() (int, error) {
-	for base := 19300; base < 30000; base += 40 {
-		if portsAreFree(base) {
-			return base, nil
-		}
-	}
-	return 0, errors.New("no 40 free ports in a row")
-}
-
-func portsAreFree(base int) bool {
-	for port := base + 1; port <= base+40; port++ {
-		listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			return false
-		}
-		listener.Close()
-	}
-	return true
 }
 
 // axe is the script that judges whether everybody can use a page.

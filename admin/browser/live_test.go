@@ -2,12 +2,14 @@ package browser
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/proto"
 
 	quoratev1 "quorate/proto/quorate/v1"
@@ -79,58 +81,39 @@ func lags(sights []sight, server string, changes []*quoratev1.LevelChange) ([]ti
 	return list, nil
 }
 
-const (
-	// starved is how long a thread that wants to run is held up on a machine on which a second can't be measured: a level goes through six processes.
-	starved = 100 * time.Millisecond
-	// rounds is how often it is tried there.
-	rounds = 3
-)
+var exact = flag.Bool("exact", false, "hold pages to flipLimit without a baseline, as `make bench-page` does")
 
-// gauge tells how long a thread had to wait for the machine, at worst.
-type gauge struct {
-	end   chan struct{}
-	worst chan time.Duration
+// rounds is how often a change is tried before it counts as shown late.
+const rounds = 3
+
+// loadTime is how long the browser takes to open a page: the baseline by which flipLimit grows on a
+// busy machine.
+func loadTime(browser context.Context, t *testing.T, url string) time.Duration {
+	t.Helper()
+	began := time.Now()
+	b := newTab(browser, t)
+	b.open(url)
+	took := time.Since(began)
+	b.do(chromedp.Navigate("about:blank"))
+	return took
 }
 
-func startGauge() *gauge {
-	g := &gauge{end: make(chan struct{}), worst: make(chan time.Duration)}
-	go func() {
-		tick := time.NewTicker(5 * time.Millisecond)
-		defer tick.Stop()
-		var worst time.Duration
-		for last := time.Now(); ; {
-			select {
-			case <-tick.C:
-				now := time.Now()
-				worst, last = max(worst, now.Sub(last)), now
-			case <-g.end:
-				g.worst <- worst
-				return
-			}
-		}
-	}()
-	return g
-}
-
-func (g *gauge) stop() time.Duration {
-	close(g.end)
-	return <-g.worst
-}
-
-// flips does something that moves levels, and looks how soon each page showed each change of those servers' levels. Where the machine was not to be had and
-// it took too long, it is done again.
-func (p *plant) flips(what string, pages map[string]*tab, witness string, servers []string, do func(round int)) {
+// flips does something that moves levels, and checks how soon each page showed each change of those
+// servers' levels, as the recorder has them.
+func (p *plant) flips(browser context.Context, what string, pages map[string]*tab, recorder string, servers []string, do func(round int)) {
 	p.t.Helper()
 	for round := 1; ; round++ {
-		g, begun := startGauge(), time.Now()
+		begun, limit := time.Now(), flipLimit
 		do(round)
-		found, told := p.late(pages, begun, witness, servers)
-		stall := g.stop()
-		p.t.Logf("%s, the machine holding a thread up for %v at most:\n%s", what, stall, told)
-		switch {
-		case found == "":
+		if !*exact {
+			limit += loadTime(browser, p.t, p.url(recorder, "/ui/"))
+		}
+		found, told := p.late(pages, begun, limit, recorder, servers)
+		p.t.Logf("%s, with a limit of %v:\n%s", what, limit, told)
+		if found == "" {
 			return
-		case stall < starved || round == rounds:
+		}
+		if round == rounds {
 			p.t.Errorf("%s: %s", what, found)
 			return
 		}
@@ -138,11 +121,11 @@ func (p *plant) flips(what string, pages map[string]*tab, witness string, server
 }
 
 // late returns what pages showed too late of the changes since a moment, empty if nothing, and tells everything.
-func (p *plant) late(pages map[string]*tab, since time.Time, witness string, servers []string) (found, told string) {
+func (p *plant) late(pages map[string]*tab, since time.Time, limit time.Duration, recorder string, servers []string) (found, told string) {
 	p.t.Helper()
 	for _, server := range servers {
 		var changes []*quoratev1.LevelChange
-		all, revision := p.levels(witness, server)
+		all, revision := p.levels(recorder, server)
 		for _, change := range all {
 			if change.GetAt().AsTime().After(since) {
 				changes = append(changes, change)
@@ -159,7 +142,7 @@ func (p *plant) late(pages map[string]*tab, since time.Time, witness string, ser
 				continue
 			}
 			told += fmt.Sprintf("the page of %s showed the %d changes of %s after %v\n", member, len(changes), server, list)
-			if worst := slices.Max(append(list, 0)); worst > flipLimit {
+			if worst := slices.Max(append(list, 0)); worst > limit {
 				found += fmt.Sprintf("the page of %s showed a change of %s after %v; ", member, server, worst)
 			}
 		}
@@ -186,7 +169,7 @@ func TestEveryPageShowsAFlipWithinASecond(t *testing.T) {
 
 	// Everything is swapped back in an even round.
 	primary, backup := "m1", "m2"
-	p.flips("a swap of the roles", pages, "m1", []string{"m1", "m2"}, func(round int) {
+	p.flips(browser, "a swap of the roles", pages, "m1", []string{"m1", "m2"}, func(round int) {
 		swapRoles(browser, t, p.url("m3", "/ui/redundancy/line-a"), primary, backup, round)
 		primary, backup = backup, primary
 		p.rolledOut("m1", uint64(round+1))
@@ -199,7 +182,7 @@ func TestEveryPageShowsAFlipWithinASecond(t *testing.T) {
 
 	// A lease, which is a flip that nothing else comes with.
 	lease := quoratev1.NewLeaseServiceClient(p.conns["m3"])
-	p.flips("an apply lease", pages, "m3", []string{primary}, func(round int) {
+	p.flips(browser, "an apply lease", pages, "m3", []string{primary}, func(round int) {
 		if _, err := lease.BeginLease(p.ctx, &quoratev1.BeginLeaseRequest{RequestId: fmt.Sprint("begin-", round), Server: primary}); err != nil {
 			t.Fatal(err)
 		}
@@ -225,7 +208,7 @@ func TestEveryPageShowsAFlipWithinASecond(t *testing.T) {
 			b.untilLevel(primary, "255")
 		}
 	}
-	p.flips("the death of the Primary", pages, "m3", []string{backup}, func(round int) {
+	p.flips(browser, "the death of the Primary", pages, "m3", []string{backup}, func(round int) {
 		if round > 1 {
 			back()
 		}

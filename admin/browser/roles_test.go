@@ -22,6 +22,7 @@ import (
 	"quorate/devgroup"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // guarded is one member with mutual TLS on everything, and people of each role.
@@ -50,10 +51,7 @@ func startGuarded(t *testing.T) *guarded {
 	if err != nil {
 		t.Fatal(err)
 	}
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	dir := t.TempDir()
 	authority := filepath.Join(dir, "pki")
 	if err := pki.Init(authority, "plant.example"); err != nil {
@@ -134,23 +132,18 @@ func (g *guarded) publish() {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(g.t.Context(), stepLimit)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for i := 0; ; i++ {
+	attempt := 0
+	if !testkit.Within(stepLimit, func() bool {
+		attempt++
 		var first uint64
-		_, err := quoratev1.NewTopologyServiceClient(conn).PublishTopology(ctx, &quoratev1.PublishTopologyRequest{
-			RequestId: fmt.Sprint("first-", i), ExpectedGeneration: &first, Topology: &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{{
+		_, err = quoratev1.NewTopologyServiceClient(conn).PublishTopology(ctx, &quoratev1.PublishTopologyRequest{
+			RequestId: fmt.Sprint("first-", attempt), ExpectedGeneration: &first, Topology: &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{{
 				Id: "line-a", Mode: "NONE", Servers: []*quoratev1.RedundantServer{{Member: "m1", Role: "Primary", ApplicationUri: "urn:plant:m1", EndpointUrl: "opc.tcp://127.0.0.1:4841", HealthUrl: g.url + "/healthz"}},
 			}}},
 		})
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			g.t.Fatal(err)
-		}
+		return err == nil
+	}) {
+		g.t.Fatal(err)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The bounds of issue 3, and those that keep them honest.
+// What an attack may cost a member and its other clients.
 const (
 	// readBound is the p99 of another client's reads.
 	readBound = 50 * time.Millisecond
@@ -21,40 +21,51 @@ const (
 	noise = 3
 )
 
-// broken says which bounds did not hold. Where the machine does not keep one while nobody attacks, what it keeps then, times noise,
-// is the bound.
-func (o *outcome) broken() (list []string) {
-	say := func(format string, args ...any) {
-		list = append(list, fmt.Sprintf("%s on the %s: ", o.attack, o.role)+fmt.Sprintf(format, args...))
-	}
+// broken returns the bounds that did not hold.
+func (o *outcome) broken() []string { return append(o.slowed(), o.harmed()...) }
+
+func (o *outcome) finding(format string, args ...any) string {
+	return fmt.Sprintf("%s on the %s: ", o.attack, o.role) + fmt.Sprintf(format, args...)
+}
+
+// slowed returns the bounds on times that did not hold. Where the machine does not keep one while
+// nobody attacks, what it keeps then, times noise, is the bound.
+func (o *outcome) slowed() (list []string) {
 	atMost := func(what string, got, bound, control time.Duration) {
-		if got > max(bound, noise*control) {
-			say("%s %v, at most %v; %v in the control run", what, got, max(bound, noise*control), control)
+		if bound = max(bound, noise*control); got > bound {
+			list = append(list, o.finding("%s %v, at most %v; %v in the control run", what, got, bound, control))
 		}
 	}
 	atMost("reads have a p99 of", o.during.reads.at(99), readBound, max(o.control.reads.at(99), o.during.reference.at(99)))
-	for _, n := range []struct {
-		kind            string
-		during, control newcomers
-	}{{"without security", o.during.plain, o.control.plain}, {"with security", o.during.secure, o.control.secure}} {
-		if n.during.failures > 0 {
-			say("%d new clients %s were not let in: %v", n.during.failures, n.kind, n.during.last)
-		}
-		if len(n.during.all) == 0 {
-			say("no new client %s got in", n.kind)
-		}
-		atMost("a new client "+n.kind+" waits", n.during.most(), newcomerBound, n.control.most())
-	}
+	atMost("a new client without security waits", o.during.plain.most(), newcomerBound, o.control.plain.most())
+	atMost("a new client with security waits", o.during.secure.most(), newcomerBound, o.control.secure.most())
 	// A pause between heartbeats is longer by as much as the machine leaves everybody standing.
 	atMost("heartbeats pause for", o.during.beats.most, missedAfter, max(o.control.beats.most, o.during.reference.most()))
+	return list
+}
+
+// harmed returns the other bounds that did not hold: new clients, the leader, memory and files.
+func (o *outcome) harmed() (list []string) {
+	add := func(format string, args ...any) { list = append(list, o.finding(format, args...)) }
+	for _, n := range []struct {
+		kind   string
+		during newcomers
+	}{{"without security", o.during.plain}, {"with security", o.during.secure}} {
+		if n.during.failures > 0 {
+			add("%d new clients %s were not let in: %v", n.during.failures, n.kind, n.during.last)
+		}
+		if len(n.during.all) == 0 {
+			add("no new client %s got in", n.kind)
+		}
+	}
 	if before, after := o.leading, o.during.beats.after; before != after {
-		say("the leader was %s in term %d, and now is %s in term %d", before.member, before.term, after.member, after.term)
+		add("the leader was %s in term %d, and now is %s in term %d", before.member, before.term, after.member, after.term)
 	}
 	if o.most.rss > memoryBound {
-		say("it takes %.0f MB, at most %d", o.most.rss, memoryBound)
+		add("it takes %.0f MB, at most %d", o.most.rss, memoryBound)
 	}
 	if o.after.files > o.before.files+spareFiles {
-		say("it has %d open files %v afterwards, %d before", o.after.files, o.settled, o.before.files)
+		add("it has %d open files %v afterwards, %d before", o.after.files, o.settled, o.before.files)
 	}
 	return list
 }
@@ -63,13 +74,13 @@ func (o *outcome) broken() (list []string) {
 // then by itself; the server's own faults are there each time.
 const tries = 3
 
-// attack runs an attack on a member until no bound is broken, or until it was tried often enough.
-func (s *siege) attack(ctx context.Context, name, role string, d, control time.Duration) (o outcome, broken []string, err error) {
+// attack runs an attack on a member until check finds no broken bound, or until it was tried often enough.
+func (s *siege) attack(ctx context.Context, name, role string, d, control time.Duration, check func(*outcome) []string) (o outcome, broken []string, err error) {
 	for range tries {
 		if o, err = s.attackOnce(ctx, name, role, d, control); err != nil {
 			return o, nil, err
 		}
-		if broken = o.broken(); len(broken) == 0 {
+		if broken = check(&o); len(broken) == 0 {
 			break
 		}
 		for _, b := range broken {

@@ -116,7 +116,7 @@ func run(ctx context.Context, o options) (err error) {
 			if !strings.HasPrefix(role, o.role) {
 				continue
 			}
-			out, list, err := s.attack(ctx, a.name, role, o.duration, o.control)
+			out, list, err := s.attack(ctx, a.name, role, o.duration, o.control, (*outcome).broken)
 			if err != nil {
 				return err
 			}

@@ -47,7 +47,7 @@ type victim struct {
 }
 
 // newSiege starts a group whose members trust one application.
-func newSiege(ctx context.Context, binary, data string, port int, log io.Writer) (s *siege, err error) {
+func newSiege(ctx context.Context, binary, data string, port int, log io.Writer, set ...string) (s *siege, err error) {
 	s = new(siege)
 	if s.trusted, err = client.NewIdentity(clientName); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func newSiege(ctx context.Context, binary, data string, port int, log io.Writer)
 		return nil, err
 	}
 	s.group, err = devgroup.Start(ctx, devgroup.Options{
-		Binary: binary, Data: data, BasePort: port, Set: []string{"opcua.trustAll=false"}, Log: log,
+		Binary: binary, Data: data, BasePort: port, Set: append([]string{"opcua.trustAll=false"}, set...), Log: log,
 	})
 	if err != nil {
 		return nil, errors.Join(err, s.reference.stop())
@@ -140,6 +140,9 @@ type outcome struct {
 	settled       time.Duration // until the member was back where it was
 }
 
+// errNoAttack means that the attacker did not complete one round.
+var errNoAttack = errors.New("was no attack")
+
 // attackOnce runs an attack on a member, and a control run in which the attacker takes as much processor time for nothing.
 func (s *siege) attackOnce(ctx context.Context, name, role string, d, control time.Duration) (o outcome, err error) {
 	v, err := s.victim(ctx, role)
@@ -171,7 +174,7 @@ func (s *siege) attackOnce(ctx context.Context, name, role string, d, control ti
 		return o, fmt.Errorf("%s on the %s: %w", name, role, err)
 	}
 	if o.report.Rounds == 0 {
-		return o, fmt.Errorf("%s on the %s was no attack: %s", name, role, o.report.LastFailure)
+		return o, fmt.Errorf("%s on the %s %w: %s", name, role, errNoAttack, o.report.LastFailure)
 	}
 	if err := s.settle(ctx, v, &o); err != nil {
 		return o, err

@@ -2,19 +2,20 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"quorate/devgroup"
+	"quorate/testkit"
 )
 
 const (
-	siegePort = 17500
 	// shortRun is how long an attack of the short form is measured, and its control run.
 	shortRun  = 700 * time.Millisecond
-	testLimit = 3 * time.Minute
+	testLimit = 10 * time.Minute
 )
 
 // TestMain lets the program of the tests be attacker and reference too, as the command is.
@@ -25,7 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestSiege is the short form of the siege: some of the worst attacks on the leader.
+// TestSiege is the short form of the siege: some of the worst attacks on the leader. It checks
+// the bounds that are no times, under a heartbeat time-out that a busy machine keeps; `make
+// bench-siege` checks all.
 func TestSiege(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
@@ -35,7 +38,7 @@ func TestSiege(t *testing.T) {
 		t.Fatal(err)
 	}
 	var output devgroup.Output
-	s, err := newSiege(ctx, binary, filepath.Join(dir, "group"), siegePort, &output)
+	s, err := newSiege(ctx, binary, filepath.Join(dir, "group"), testkit.Ports(t), &output, "raft.heartbeatTimeout=2s")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, output.String())
 	}
@@ -52,7 +55,11 @@ func TestSiege(t *testing.T) {
 			continue
 		}
 		t.Run(a.name, func(t *testing.T) {
-			o, broken, err := s.attack(ctx, a.name, leaderRole, shortRun, shortRun)
+			o, broken, err := s.attack(ctx, a.name, leaderRole, shortRun, shortRun, (*outcome).harmed)
+			// On a busy machine the attacker may need longer for its first round.
+			for d := 2 * shortRun; errors.Is(err, errNoAttack) && d < testkit.Patience; d *= 2 {
+				o, broken, err = s.attack(ctx, a.name, leaderRole, d, shortRun, (*outcome).harmed)
+			}
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// TestGuideTellsOfEveryClient looks that the tables of clients in the guide have every client that redundancy.md §8 asks for, and say of each whether it was run or only
-// read of, and what it does at each level. Those that were run are those that this package, or opcua/failover, runs.
+// TestGuideTellsOfEveryClient checks that the tables of clients in docs/redundancy.md have the
+// common clients, whether each was run or only read of, and what it does at each level. Those that
+// were run are those that this package, or opcua/failover, runs.
 func TestGuideTellsOfEveryClient(t *testing.T) {
 	content, err := os.ReadFile("../../docs/redundancy.md")
 	if err != nil {

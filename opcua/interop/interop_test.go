@@ -18,11 +18,10 @@ import (
 )
 
 const (
-	basePort = 18100
 	// nodeURI is the ApplicationUri of node-opcua's client in these tests.
 	nodeURI = "urn:quorate:interop:node-opcua"
 	// scenarioLimit bounds one run of the client.
-	scenarioLimit = 2 * time.Minute
+	scenarioLimit = 5 * time.Minute
 	// changes is how many times the level is made to change, changeInterval apart.
 	changes        = 100
 	changeInterval = 200 * time.Millisecond
@@ -63,6 +62,8 @@ func TestMain(m *testing.M) {
 }
 
 // TestInterop runs all clients' scenarios against one group of three processes, and compares what ran with the table in docs.
+// Its scenarios run side by side and fill the processors, so it runs before the other tests, which
+// run in parallel.
 func TestInterop(t *testing.T) {
 	requireClient(t)
 	dir := t.TempDir()
@@ -73,7 +74,9 @@ func TestInterop(t *testing.T) {
 	var log bytes.Buffer
 	// Applications are to be trusted, as in a plant.
 	data := filepath.Join(dir, "group")
-	g, err := devgroup.Start(t.Context(), devgroup.Options{Binary: binary, Data: data, BasePort: basePort, Set: []string{"opcua.trustAll=false"}, Log: &log})
+	g, err := devgroup.Start(t.Context(), devgroup.Options{
+		Binary: binary, Data: data, BasePort: testkit.Ports(t), Set: []string{"opcua.trustAll=false", devgroup.SteadyLeader}, Log: &log,
+	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.Bytes())
 	}

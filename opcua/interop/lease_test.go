@@ -19,18 +19,18 @@ import (
 	"google.golang.org/grpc"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
-	leasePort = 18500
-	// leaseTTL is for how long a serving lease lasts (redundancy.md §2), and leaseDrift what the leader waits longer.
+	// leaseTTL is how long a serving lease lasts, and leaseDrift what the leader waits longer.
 	leaseTTL   = 5 * time.Second
 	leaseDrift = leaseTTL * 2 / 11
 	// lookInterval is how often a server's level is read.
 	lookInterval = 5 * time.Millisecond
 	// promptly is how much later than it could a server may become Healthy. Some milliseconds are enough for its question to be answered, and for the client to
 	// see it, where the machine does nothing else; whatever it does, it must not take another TTL.
-	promptly = 3 * time.Second
+	promptly = leaseTTL - time.Second
 )
 
 // look is one reading of a server's level by the observer, whose clock is monotonic. The server had the level at some moment between the two times.
@@ -148,7 +148,7 @@ func servingLease(ctx context.Context, p *plant, member string) (left time.Durat
 // lead gives the leadership to a member.
 func (p *plant) lead(member string) {
 	p.t.Helper()
-	wait(p.ctx, p.t, member+" leads", func() bool {
+	testkit.Eventually(p.t, member+" leads", func() bool {
 		leader, err := p.Leader(p.ctx)
 		p.must(err)
 		if leader.ID == member {
@@ -183,10 +183,11 @@ const askLimit = 2 * time.Second
 // is not Healthy before the lease of the old one has run out, by that one's own word, and is so a moment later, whenever the swap was published. So what
 // it waits for is the rest of the TTL.
 func TestSwapWaitsForTheLease(t *testing.T) {
+	t.Parallel()
 	three := &quoratev1.RedundancyPolicies{MaxServers: 3}
 	ctx, cancel := context.WithTimeout(t.Context(), tableLimit)
 	defer cancel()
-	p := startPlantAt(ctx, t, leasePort, "m1", "m2", "m3")
+	p := startPlant(ctx, t, "m1", "m2", "m3")
 	slices.Reverse(p.conns) // The operator asks a member that is not cut off.
 	old, next := onlook(ctx, t, p.Members[0].OPCUA), onlook(ctx, t, p.Members[1].OPCUA)
 	for _, c := range []struct {
@@ -218,7 +219,7 @@ func TestSwapWaitsForTheLease(t *testing.T) {
 			mark, term := p.mark(), p.term("m3")
 			// The lease has just been renewed, so that the next question is a second away.
 			var earliest, latest time.Time
-			wait(ctx, t, "the lease is renewed", func() (renewed bool) {
+			testkit.Eventually(t, "the lease is renewed", func() (renewed bool) {
 				var left time.Duration
 				left, earliest, latest = servingLease(ctx, p, "m1")
 				return left > leaseTTL-200*time.Millisecond
@@ -232,13 +233,13 @@ func TestSwapWaitsForTheLease(t *testing.T) {
 				t.Fatalf("the lease of m1 lasts for %v after the cut", earliest.Sub(cut))
 			}
 			pause(ctx, time.Until(cut.Add(c.publish)))
-			published := time.Now()
 			if c.leader == "m1" {
 				p.lead("m3") // By itself, once it is elected.
 			}
 			p.put(false, "m2", c.policies)
+			published := time.Now()
 			var first look
-			wait(ctx, t, "m2 is Healthy", func() bool {
+			testkit.Eventually(t, "m2 is Healthy", func() bool {
 				for _, l := range next.since(cut) {
 					if l.level >= 200 {
 						first = l

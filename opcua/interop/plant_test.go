@@ -13,15 +13,16 @@ import (
 
 	"quorate/devgroup"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
-	redundancyPort = 18450
 	// levelLimit is how long a level may take: a serving lease has to run out, or a member to start, on a machine that does other things too.
-	levelLimit = 25 * time.Second
-	tableLimit = 3 * time.Minute
-	// notificationSlack is by how much what two subscriptions tell may be apart: their publishing interval of 50 ms, and the client's own delay.
-	notificationSlack = 250 * time.Millisecond
+	levelLimit = testkit.Patience
+	tableLimit = 8 * time.Minute
+	// notificationSlack is how far apart the notifications of two servers may arrive on a busy
+	// machine. A server that ignored the serving lease of the other would overlap with it for longer.
+	notificationSlack = leaseTTL / 3
 	// pollingInterval is that of a client which reads ServiceLevel again and again.
 	pollingInterval = time.Second
 )
@@ -38,13 +39,8 @@ type plant struct {
 	requests   int
 }
 
-func startPlant(ctx context.Context, t *testing.T) *plant {
-	t.Helper()
-	return startPlantAt(ctx, t, redundancyPort, "m1", "m2")
-}
-
-// startPlantAt starts one whose client is subscribed to those servers.
-func startPlantAt(ctx context.Context, t *testing.T, port int, servers ...string) *plant {
+// startPlant starts one whose client is subscribed to those servers.
+func startPlant(ctx context.Context, t *testing.T, servers ...string) *plant {
 	t.Helper()
 	requireClient(t)
 	dir := t.TempDir()
@@ -57,7 +53,7 @@ func startPlantAt(ctx context.Context, t *testing.T, port int, servers ...string
 		t.Fatal(err)
 	}
 	var log devgroup.Output
-	w, err := devgroup.StartWired(ctx, devgroup.Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: port, Log: &log}, map[string]any{
+	w, err := devgroup.StartWired(ctx, devgroup.Options{Binary: binary, Data: filepath.Join(dir, "group"), BasePort: testkit.Ports(t), Log: &log}, map[string]any{
 		"redundancy": map[string]any{
 			"probeInterval": "500ms", "probeTimeout": "1s", "recoverDwell": "500ms", "applyHook": map[string]any{"command": []string{hooks.Command()}},
 		},
@@ -142,7 +138,7 @@ func (p *plant) put(force bool, primary string, policies *quoratev1.RedundancyPo
 func (p *plant) publish(force bool, primary string, policies *quoratev1.RedundancyPolicies) {
 	p.t.Helper()
 	p.put(force, primary, policies)
-	wait(p.ctx, p.t, "the set is rolled out", func() bool {
+	testkit.Eventually(p.t, "the set is rolled out", func() bool {
 		list := ask(p, func(ctx context.Context, c *grpc.ClientConn) (*quoratev1.GetApplyStatusResponse, error) {
 			return quoratev1.NewApplyServiceClient(c).GetApplyStatus(ctx, &quoratev1.GetApplyStatusRequest{})
 		}).GetRollouts()
@@ -187,15 +183,7 @@ func (p *plant) values(mark int, server string) (values []int) {
 
 func (p *plant) awaitApply(server string, more int) {
 	p.t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for p.hooks.Begun(server) < more {
-		select {
-		case <-tick.C:
-		case <-p.ctx.Done():
-			p.t.Fatalf("%s never began its apply", server)
-		}
-	}
+	testkit.Eventually(p.t, server+" begins its apply", func() bool { return p.hooks.Begun(server) >= more })
 }
 
 func healthy(_ string, level int) bool { return level >= 200 }

@@ -64,6 +64,15 @@ func (p *polling) await(ctx context.Context, t *testing.T, endpoint string) {
 	}
 }
 
+// awaitFirst is await for a client that was just started. It returns twice the time that it took to
+// start and connect: the baseline by which a budget grows on a busy machine.
+func (p *polling) awaitFirst(ctx context.Context, t *testing.T, endpoint string) (baseline time.Duration) {
+	t.Helper()
+	began := time.Now()
+	p.await(ctx, t, endpoint)
+	return 2 * time.Since(began)
+}
+
 func (p *polling) end() {
 	_ = p.in.Close()
 	<-p.done

@@ -11,13 +11,16 @@ import (
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
-// TestRedundancy goes through what a plant sees (redundancy.md §8) with a third-party client that is subscribed to both servers' ServiceLevels.
+// TestRedundancy goes through what a plant sees, with a third-party client that is subscribed to
+// both servers' ServiceLevels.
 func TestRedundancy(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), tableLimit)
 	defer cancel()
-	p := startPlant(ctx, t)
+	p := startPlant(ctx, t, "m1", "m2")
 	p.publish(false, "m1", nil)
 	p.are(ctx, "both are healthy", 255, 100)
 	for _, step := range []struct {
@@ -134,12 +137,12 @@ func losesItsBackup(ctx context.Context, t *testing.T, p *plant) {
 // losesItsPrimary has another client of the same maker, which reads one server and goes to the next when that one is gone.
 func losesItsPrimary(ctx context.Context, t *testing.T, p *plant) {
 	polls := pollFrom(ctx, t, p.EndpointURL("m1"))
-	polls.await(ctx, t, p.EndpointURL("m1"))
+	baseline := polls.awaitFirst(ctx, t, p.EndpointURL("m1"))
 	began := time.Now()
 	p.kill("m1")
 	polls.await(ctx, t, p.EndpointURL("m2"))
-	if took := time.Since(began); took > 2*pollingInterval {
-		t.Errorf("the client was at the Backup after %v, want its polling interval of %v and a second at most", took, pollingInterval)
+	if took, budget := time.Since(began), 2*pollingInterval; took > budget+baseline {
+		t.Errorf("the client was at the Backup after %v, want %v and the baseline of %v at most", took, budget, baseline)
 	}
 	polls.end()
 	p.are(ctx, "the Primary was killed", -1, 80)
@@ -151,19 +154,19 @@ func losesItsPrimary(ctx context.Context, t *testing.T, p *plant) {
 	}
 }
 
-// hearsNoPrimary stops the Primary, whose connections stay as they are: a client notices by what it doesn't hear. The budget of a consumer's session is its time-out and
-// three keep-alive intervals (redundancy.md §8).
+// hearsNoPrimary stops the Primary, whose connections stay open, so that a client notices only the
+// silence. The budget of a consumer is its session time-out and three keep-alive intervals.
 func hearsNoPrimary(ctx context.Context, t *testing.T, p *plant) {
 	const sessionTimeout, keepAlive = 3 * time.Second, time.Second
 	consumer := consumeFrom(ctx, t, sessionTimeout, keepAlive, p.Members[0].OPCUA, p.Members[1].OPCUA)
-	consumer.await(ctx, t, p.Members[0].OPCUA)
+	baseline := consumer.awaitFirst(ctx, t, p.Members[0].OPCUA)
 	p.must(p.Pause(ctx, "m1"))
 	began := time.Now()
 	consumer.await(ctx, t, p.Members[1].OPCUA)
 	took := time.Since(began)
 	t.Logf("the client was at the Backup after %v", took.Round(time.Millisecond))
-	if budget := sessionTimeout + 3*keepAlive; took > budget {
-		t.Errorf("the client was at the Backup after %v, want its budget of %v at most", took, budget)
+	if budget := sessionTimeout + 3*keepAlive; took > budget+baseline {
+		t.Errorf("the client was at the Backup after %v, want %v and the baseline of %v at most", took, budget, baseline)
 	}
 	consumer.end()
 	p.must(p.Signal("m1", syscall.SIGCONT))
@@ -224,7 +227,7 @@ func evicts(ctx context.Context, t *testing.T, p *plant) {
 	})
 	asked := p.Health["m1"].Asked()
 	p.await(ctx, "m2 goes on", func() bool { return p.level("m2") == 100 })
-	wait(ctx, t, "m2 has probed m1 five times", func() bool { return p.Health["m1"].Asked()-asked >= 5 })
+	testkit.Eventually(t, "m2 has probed m1 five times", func() bool { return p.Health["m1"].Asked()-asked >= 5 })
 	p.maintenance("m1", false)
 	p.are(ctx, "the maintenance is over", 255, 100)
 	if seen := p.values(mark, "m2"); len(seen) > 1 || len(seen) == 1 && seen[0] != 100 {
@@ -235,9 +238,10 @@ func evicts(ctx context.Context, t *testing.T, p *plant) {
 
 // TestFlappingLinks has links that come and go: no level may follow them.
 func TestFlappingLinks(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), tableLimit)
 	defer cancel()
-	p := startPlant(ctx, t)
+	p := startPlant(ctx, t, "m1", "m2")
 	p.publish(false, "m1", nil)
 	p.are(ctx, "both are healthy", 255, 100)
 	probes := func(n int64) func() bool {
@@ -252,7 +256,7 @@ func TestFlappingLinks(t *testing.T) {
 			for _, h := range p.Health {
 				h.Fail(func(n int64) bool { return n%2 == 1 })
 			}
-			wait(ctx, t, "many probes were made", probes(12))
+			testkit.Eventually(t, "many probes were made", probes(12))
 			for _, h := range p.Health {
 				h.Fail(nil)
 			}
@@ -261,7 +265,7 @@ func TestFlappingLinks(t *testing.T) {
 			for id := range p.OPCUA {
 				p.OPCUA[id].Delay(300 * time.Millisecond)
 			}
-			wait(ctx, t, "many probes were made", probes(8))
+			testkit.Eventually(t, "many probes were made", probes(8))
 			for id := range p.OPCUA {
 				p.OPCUA[id].Delay(0)
 			}
@@ -288,20 +292,6 @@ func TestFlappingLinks(t *testing.T) {
 		})
 	}
 	p.t, p.watcher.t = t, t
-}
-
-// wait waits for a condition that nothing tells of.
-func wait(ctx context.Context, t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waiting until %s: %v", what, ctx.Err())
-		}
-	}
 }
 
 // after lets a fault last.

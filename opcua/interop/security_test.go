@@ -25,9 +25,7 @@ const (
 	freeAddressFailures = 10
 	// delayRounds bounds how often guessing begins anew where this machine was slower than the delay.
 	delayRounds = 2
-	// letInLimit bounds the wait for a name that has failed to be let in again.
-	letInLimit = 20 * time.Second
-	retryEvery = 200 * time.Millisecond
+	retryEvery  = 200 * time.Millisecond
 )
 
 // guarded is a member's security as one client sees it: each case is a row of the table.
@@ -152,7 +150,9 @@ func (g *guarded) guess(ctx context.Context, t *testing.T, guessed, other string
 			g.refused(ctx, t, "a guess", g.by(guessed, wrongPassword), ua.StatusBadUserAccessDenied)
 		}
 		last := time.Now()
-		g.letIn(ctx, t, "another name", g.by(other, rightPassword))
+		if round == 1 { // Where two logins took longer than the delay, the next round makes only one.
+			g.letIn(ctx, t, "another name", g.by(other, rightPassword))
+		}
 		o := g.attempt(ctx, t, g.by(guessed, rightPassword))
 		if o.Refused == "BadUserAccessDenied" {
 			break
@@ -163,12 +163,12 @@ func (g *guarded) guess(ctx context.Context, t *testing.T, guessed, other string
 	}
 	again := time.NewTicker(retryEvery)
 	defer again.Stop()
-	for limit := time.Now().Add(letInLimit); ; <-again.C {
+	for limit := time.Now().Add(testkit.Patience); ; <-again.C {
 		switch o := g.attempt(ctx, t, g.by(guessed, rightPassword)); {
 		case o.Read == "Good":
 			return
 		case time.Now().After(limit):
-			t.Fatalf("still refused after %v: %+v", letInLimit, o)
+			t.Fatalf("still refused after %v: %+v", testkit.Patience, o)
 		}
 	}
 }

@@ -24,15 +24,14 @@ import (
 	"quorate/client"
 	"quorate/devgroup"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
-	// groupPort is where the ports of the test's group begin.
-	groupPort = 21100
-	// patience is how long the test waits for what must happen; reaching it is a failure.
-	patience = 30 * time.Second
+	// writeTimeout is the gate's, and longer than the barrier allows.
+	writeTimeout = 20 * time.Second
 	// barrier is the drain barrier, and so for how long a write may last.
-	barrier = 2 * time.Second
+	barrier = 4 * time.Second
 	writers = 8
 )
 
@@ -215,7 +214,7 @@ func (w *world) wrote(n int, partitions ...string) {
 	w.mu.Lock()
 	from := len(w.attempts)
 	w.mu.Unlock()
-	w.eventually("writes to "+strings.Join(partitions, ", "), func() bool {
+	testkit.Eventually(w.t, "writes to "+strings.Join(partitions, ", "), func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		count := map[string]int{}
@@ -226,21 +225,6 @@ func (w *world) wrote(n int, partitions ...string) {
 		}
 		return !slices.ContainsFunc(partitions, func(p string) bool { return count[p] < n })
 	})
-}
-
-func (w *world) eventually(what string, condition func() bool) {
-	w.t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	every := time.NewTicker(5 * time.Millisecond)
-	defer every.Stop()
-	for !condition() {
-		select {
-		case <-every.C:
-		case <-deadline.C:
-			w.t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 func must[R any](r R, err error) func(t *testing.T) R {
@@ -255,7 +239,7 @@ func must[R any](r R, err error) func(t *testing.T) R {
 
 func start(t *testing.T) *world {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	t.Cleanup(cancel)
 	w := &world{t: t, ctx: ctx, backends: map[string]*backend{"b1": startBackend(t, "b1"), "b2": startBackend(t, "b2")}, acked: map[string]string{}}
 	binary, err := devgroup.Built()
@@ -264,7 +248,7 @@ func start(t *testing.T) *world {
 	}
 	var log bytes.Buffer
 	if w.group, err = devgroup.Start(ctx, devgroup.Options{
-		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: groupPort, Log: &log,
+		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: testkit.Ports(t), Set: []string{devgroup.SteadyLeader}, Log: &log,
 	}); err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
@@ -300,7 +284,7 @@ func start(t *testing.T) *world {
 	running, stop := context.WithCancel(ctx)
 	w.stop, w.ended = stop, make(chan error, 1)
 	go func() {
-		w.ended <- run(running, config{group: client.Options{Endpoints: endpoints}, gate: client.GateOptions{ID: "proxy-1", WriteTimeout: 10 * time.Second}, backends: backends}, listener)
+		w.ended <- run(running, config{group: client.Options{Endpoints: endpoints}, gate: client.GateOptions{ID: "proxy-1", WriteTimeout: writeTimeout}, backends: backends}, listener)
 	}()
 	t.Cleanup(func() {
 		stop()
@@ -316,29 +300,31 @@ func start(t *testing.T) *world {
 func (w *world) migrate(partition, from, to string, early bool, inCutover func()) (cutover, completing, completed time.Time) {
 	w.t.Helper()
 	partitions := w.client.Partitions()
-	must(partitions.BeginMigration(w.ctx, &quoratev1.BeginMigrationRequest{Partition: partition, To: to, EarlyCompletion: early}))(w.t)
+	begin := &quoratev1.BeginMigrationRequest{Partition: partition, To: to, EarlyCompletion: early}
+	if early {
+		begin.DrainBarrier = durationpb.New(time.Hour) // So that it ends early or not at all.
+	}
+	must(partitions.BeginMigration(w.ctx, begin))(w.t)
 	w.backends[from].copyTo(w.backends[to], partition)
 	w.wrote(20, "moved", "stays")
+	asked := time.Now()
 	must(partitions.CutoverMigration(w.ctx, &quoratev1.CutoverMigrationRequest{Partition: partition}))(w.t)
 	cutover = time.Now()
 	inCutover()
-	for {
+	testkit.Eventually(w.t, "the migration is completed", func() bool {
 		completing = time.Now()
 		_, err := partitions.CompleteMigration(w.ctx, &quoratev1.CompleteMigrationRequest{Partition: partition})
 		completed = time.Now()
-		if err == nil {
-			w.backends[from].endCopy(partition)
-			return cutover, completing, completed
-		}
-		if client.ReasonOf(err) != client.ReasonBarrierPending {
+		if err != nil && client.ReasonOf(err) != client.ReasonBarrierPending {
 			w.t.Fatal(err)
 		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-w.ctx.Done():
-			w.t.Fatal(w.ctx.Err())
-		}
+		return err == nil
+	})
+	if paused := completed.Sub(asked); !early && paused < barrier {
+		w.t.Errorf("writes were paused for %v by a barrier of %v", paused, barrier)
 	}
+	w.backends[from].endCopy(partition)
+	return cutover, completing, completed
 }
 
 // judge looks at what the clients were told from a moment on, of a partition that moved. In a calm group nothing is refused but in the cutover.

@@ -20,32 +20,32 @@ import (
 	"quorate/client"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/sim"
+	"quorate/testkit"
 )
 
 var migrations = flag.Int("migrations", 10, "how many migrations TestMigrationsThroughKills makes; the long form is 100")
 
 const (
-	ordealPort = 21000
-	// ordealGates are as many processes with a gate each, and writersPerGate how many writes each makes at once.
-	ordealGates    = 4
+	// gateCount are as many processes with a gate each, and writersPerGate how many writes each makes at once.
+	gateCount      = 4
 	writersPerGate = 16
 	// hotPartitions migrate at the same time, over and over, while all writers write to them.
 	hotPartitions = 10
 	// leastBarrier is the shortest that any group allows, so that a write that came too late by little would show.
 	leastBarrier = 100 * time.Millisecond
 	longBarrier  = time.Second
-	// ordealTTL is that of the gate leases: what a transition waits for after a leader was lost.
-	ordealTTL = 400 * time.Millisecond
+	// gateTTL is that of the gate leases: what a transition waits for after a leader was lost.
+	gateTTL = 400 * time.Millisecond
 	// mostOfAStep is within what time of the beginning of a step a member is killed that is to be killed in it.
 	mostOfAStep = 40 * time.Millisecond
 	// wallMoves is by how much the wall clocks of members are moved.
 	wallMoves = time.Hour
-	// ordealLimit and ordealMigration bound the test: what it needs at most to begin and to end, and for each migration.
-	ordealLimit, ordealMigration = time.Minute, 5 * time.Second
+	// migrationLimit is added to testLimit for each migration.
+	migrationLimit = 20 * time.Second
 )
 
-// ordeal is a group whose partitions move under writers, while its members are killed and their clocks moved.
-type ordeal struct {
+// faultyGroup is a group whose partitions move under writers, while its members are killed and their clocks moved.
+type faultyGroup struct {
 	*Group
 	t          *testing.T
 	ctx        context.Context
@@ -62,15 +62,15 @@ type ordeal struct {
 	wallAhead, wallBehind atomic.Bool
 }
 
-// startOrdeal starts a group whose members have wall clocks that can be moved.
-func startOrdeal(ctx context.Context, t *testing.T) *ordeal {
+// startFaultyGroup starts a group whose members have wall clocks that can be moved.
+func startFaultyGroup(ctx context.Context, t *testing.T) *faultyGroup {
 	t.Helper()
-	o := &ordeal{t: t, ctx: ctx, ledger: sim.NewLedger(), migrations: *migrations}
+	o := &faultyGroup{t: t, ctx: ctx, ledger: sim.NewLedger(), migrations: *migrations}
 	o.stores = newStores(o.ledger)
 	binary, err := Built()
 	o.must(err)
 	var log Output
-	if o.Group, err = Start(ctx, Options{Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: ordealPort, Log: &log}); err != nil {
+	if o.Group, err = Start(ctx, Options{Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: testkit.Ports(t), Log: &log}); err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
 	t.Cleanup(func() {
@@ -95,13 +95,13 @@ func startOrdeal(ctx context.Context, t *testing.T) *ordeal {
 	}
 	t.Cleanup(func() { o.must(o.client.Close()) })
 	_, err = o.client.Partitions().SetPartitionSettings(ctx, &quoratev1.SetPartitionSettingsRequest{Settings: &quoratev1.PartitionSettings{
-		DrainBarrier: durationpb.New(leastBarrier), MinDrainBarrier: durationpb.New(leastBarrier), EarlyFloor: durationpb.New(0), GateTtl: durationpb.New(ordealTTL),
+		DrainBarrier: durationpb.New(leastBarrier), MinDrainBarrier: durationpb.New(leastBarrier), EarlyFloor: durationpb.New(0), GateTtl: durationpb.New(gateTTL),
 	}})
 	o.must(err)
 	return o
 }
 
-func (o *ordeal) must(err error) {
+func (o *faultyGroup) must(err error) {
 	if err != nil {
 		o.t.Helper()
 		o.t.Fatal(err)
@@ -109,7 +109,7 @@ func (o *ordeal) must(err error) {
 }
 
 // create creates partitions at b1, and whoever moves them.
-func (o *ordeal) create(n int) (movers []*mover) {
+func (o *faultyGroup) create(n int) (movers []*mover) {
 	o.t.Helper()
 	var ids []string
 	for i := range n {
@@ -125,17 +125,17 @@ func (o *ordeal) create(n int) (movers []*mover) {
 	return movers
 }
 
-func (o *ordeal) offsetFile(member string) string {
+func (o *faultyGroup) offsetFile(member string) string {
 	return filepath.Join(o.options.Data, member+".offset")
 }
 
 // moveWall moves the wall clock of a member, at once. Its monotonic clock takes no notice.
-func (o *ordeal) moveWall(member string, by time.Duration) {
+func (o *faultyGroup) moveWall(member string, by time.Duration) {
 	o.must(os.WriteFile(o.offsetFile(member), []byte(by.String()), 0o600))
 }
 
 // sawWall notes whether a time that a leader wrote down a moment ago is off.
-func (o *ordeal) sawWall(at *timestamppb.Timestamp) {
+func (o *faultyGroup) sawWall(at *timestamppb.Timestamp) {
 	if at == nil {
 		return
 	}
@@ -147,7 +147,7 @@ func (o *ordeal) sawWall(at *timestamppb.Timestamp) {
 }
 
 // pause waits for a while, or until the test ends, which is an error.
-func (o *ordeal) pause(d time.Duration) error { return pause(o.ctx, d) }
+func (o *faultyGroup) pause(d time.Duration) error { return pause(o.ctx, d) }
 
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
@@ -160,13 +160,13 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (o *ordeal) killAll() {
+func (o *faultyGroup) killAll() {
 	for _, m := range o.Members {
 		o.must(o.Kill(o.ctx, m.ID))
 	}
 }
 
-func (o *ordeal) restartAll() {
+func (o *faultyGroup) restartAll() {
 	for _, m := range o.Members {
 		o.must(o.Restart(m.ID))
 	}
@@ -176,7 +176,7 @@ func (o *ordeal) restartAll() {
 }
 
 // kill kills a member: the leader every other time.
-func (o *ordeal) kill(n int) {
+func (o *faultyGroup) kill(n int) {
 	victim := o.Members[n/2%len(o.Members)]
 	if n/2%2 == 0 {
 		leader, err := o.Leader(o.ctx)
@@ -189,7 +189,7 @@ func (o *ordeal) kill(n int) {
 }
 
 // revive brings back whom it killed.
-func (o *ordeal) revive() {
+func (o *faultyGroup) revive() {
 	if o.down != "" {
 		o.must(o.Restart(o.down))
 		o.must(o.Ready(o.ctx, o.down))
@@ -198,14 +198,14 @@ func (o *ordeal) revive() {
 }
 
 // writing starts the gates and their writers. What it returns ends them, and returns by partition what was acknowledged.
-func (o *ordeal) writing(partitions int) (stop func() map[string][]uint64) {
+func (o *faultyGroup) writing(partitions int) (stop func() map[string][]uint64) {
 	o.t.Helper()
 	ctx, cancel := context.WithCancel(o.ctx)
 	var running sync.WaitGroup
 	var mu sync.Mutex
 	acknowledged := map[string][]uint64{}
 	var end []func() error
-	for i := range ordealGates {
+	for i := range gateCount {
 		c, err := client.Open(o.ctx, client.Options{Endpoints: o.endpoints})
 		o.must(err)
 		id := fmt.Sprintf("proxy-%d", i)
@@ -243,7 +243,7 @@ func (o *ordeal) writing(partitions int) (stop func() map[string][]uint64) {
 }
 
 // write checks the gate and lets one write land; it says whether that was acknowledged. Some take as long as they may, and a little longer.
-func (o *ordeal) write(ctx context.Context, gate *client.Gate, who, partition string, key uint64) bool {
+func (o *faultyGroup) write(ctx context.Context, gate *client.Gate, who, partition string, key uint64) bool {
 	asking, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	began := time.Now()
@@ -270,8 +270,8 @@ func (o *ordeal) write(ctx context.Context, gate *client.Gate, who, partition st
 	return o.stores.land(who, place{partition, pass.Placement}, pass.Epoch, key, pass.Deadline)
 }
 
-// judge looks at what became of it all: nothing that was acknowledged is lost, and nothing came to be where it may not be.
-func (o *ordeal) judge(movers []*mover, acknowledged map[string][]uint64) {
+// verify checks that nothing that was acknowledged is lost, and nothing came to be where it may not be.
+func (o *faultyGroup) verify(movers []*mover, acknowledged map[string][]uint64) {
 	o.t.Helper()
 	for _, m := range movers {
 		p, err := o.client.Partitions().GetPartition(o.ctx, &quoratev1.GetPartitionRequest{Partition: m.partition})
@@ -297,7 +297,7 @@ func (o *ordeal) judge(movers []*mover, acknowledged map[string][]uint64) {
 
 // step lets each mover make its next step; false means that all have ended. Before that it brings back who was killed the last time, moves the wall clock of one
 // member, and kills another one, then or while the steps are under way.
-func (o *ordeal) step(n int, movers []*mover) bool {
+func (o *faultyGroup) step(n int, movers []*mover) bool {
 	o.revive()
 	o.moveWall(o.Members[n%len(o.Members)].ID, []time.Duration{wallMoves, -wallMoves}[n%2])
 	if n%2 == 0 {
@@ -324,14 +324,14 @@ func (o *ordeal) step(n int, movers []*mover) bool {
 	return going.Load()
 }
 
-// TestMigrationsThroughKills is partitions.md §4 with real processes: writers behind gates, ten partitions that move at the same time, and at
-// each step a member that dies, another one that has come back, and a wall clock that is moved.
+// TestMigrationsThroughKills moves ten partitions at the same time under writers behind gates. At
+// each step a member is killed, another one has come back, and a wall clock is moved.
 func TestMigrationsThroughKills(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	t.Run("", func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), ordealLimit+time.Duration(*migrations)*ordealMigration)
+		ctx, cancel := context.WithTimeout(t.Context(), testLimit+time.Duration(*migrations)*migrationLimit)
 		defer cancel()
-		o := startOrdeal(ctx, t)
+		o := startFaultyGroup(ctx, t)
 		movers := o.create(hotPartitions)
 		stop := o.writing(hotPartitions)
 		began := time.Now()
@@ -339,6 +339,6 @@ func TestMigrationsThroughKills(t *testing.T) {
 		}
 		o.revive()
 		t.Logf("%d migrations in %v", o.completed.Load(), time.Since(began).Round(time.Millisecond))
-		o.judge(movers, stop())
+		o.verify(movers, stop())
 	})
 }
