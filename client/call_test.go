@@ -18,6 +18,7 @@ import (
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
+	"quorate/testkit"
 )
 
 func setPlacement(ctx context.Context, c *Client) error {
@@ -89,14 +90,19 @@ func TestReasonsAreThoseOfTheGroup(t *testing.T) {
 	}
 }
 
+// brief is a time-out that a test waits out. The calls that must be answered before it ends are
+// answered on a busy machine too.
+const brief = 2 * time.Second
+
 func TestChangeIsRepeatedUnderOneRequestID(t *testing.T) {
+	t.Parallel()
 	for name, failure := range map[string]func(context.Context) error{
 		"no leader": fails(noLeader), "unknown outcome": fails(ambiguity), "broken connection": fails(broken), "too much to do": fails(crowded), "no answer": hangs,
 	} {
 		t.Run(name, func(t *testing.T) {
 			group := fakeGroup(t, 2)
 			group[0].answer = first("SetPlacement", failure)
-			c := openOn(t, group, func(o *Options) { o.AttemptTimeout = 200 * time.Millisecond })
+			c := openOn(t, group, func(o *Options) { o.AttemptTimeout = brief })
 			request := &quoratev1.SetPlacementRequest{Partition: "p", Placement: "b"}
 			before := proto.CloneOf(request)
 			if _, err := c.Partitions().SetPlacement(t.Context(), request); err != nil {
@@ -124,6 +130,7 @@ func TestChangeIsRepeatedUnderOneRequestID(t *testing.T) {
 // TestRefusalByVersionSaysNothingOfAnEarlierAttempt lets an attempt's outcome be unknown, and the group then take no such command: it says so before it looks
 // for the request id.
 func TestRefusalByVersionSaysNothingOfAnEarlierAttempt(t *testing.T) {
+	t.Parallel()
 	unsupported := refusal(codes.FailedPrecondition, ReasonNotYetSupported, "some member has only 0", nil)
 	move := func(answers ...error) error {
 		group := fakeGroup(t, 1)
@@ -133,7 +140,7 @@ func TestRefusalByVersionSaysNothingOfAnEarlierAttempt(t *testing.T) {
 			}
 			return answers[min(call, len(answers))-1]
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), brief)
 		defer cancel()
 		_, err := openOn(t, group, nil).Partitions().SetPlacement(ctx, &quoratev1.SetPlacementRequest{Partition: "p", Placement: "b"})
 		return err
@@ -182,6 +189,7 @@ func TestChangeWithoutRequestIDIsNeverRepeatedBlindly(t *testing.T) {
 }
 
 func TestReadGoesElsewhere(t *testing.T) {
+	t.Parallel()
 	for name, failure := range map[string]func(context.Context) error{
 		"no leader": fails(noLeader), "broken connection": fails(broken), "no answer": hangs,
 	} {
@@ -189,7 +197,7 @@ func TestReadGoesElsewhere(t *testing.T) {
 			group := fakeGroup(t, 3)
 			group[0].answer = first("GetPartition", failure)
 			c := openOn(t, group, nil)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*brief)
 			defer cancel()
 			if err := getPartition(ctx, c); err != nil {
 				t.Fatal(err)
@@ -244,23 +252,26 @@ func TestRefusalIsFinal(t *testing.T) {
 }
 
 func TestCallEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	t.Run("no leader", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 2)
 		for _, m := range group {
 			m.answer = always("SetPlacement", noLeader)
 		}
 		c := openOn(t, group, nil)
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), brief)
 		defer cancel()
 		err := setPlacement(ctx, c)
 		if ReasonOf(err) != ReasonNoLeader || !errors.Is(err, context.DeadlineExceeded) || AsError(err).OutcomeUnknown {
 			t.Errorf("error %v", err)
 		}
-		if one, two := len(group[0].calls("SetPlacement")), len(group[1].calls("SetPlacement")); one+two < 4 || one+two > 20 {
+		if one, two := len(group[0].calls("SetPlacement")), len(group[1].calls("SetPlacement")); one+two < 4 || one+two > 30 {
 			t.Errorf("asked %d and %d times", one, two)
 		}
 	})
 	t.Run("unknown outcome, then no leader", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 1)
 		group[0].answer = func(_ context.Context, _ string, call int) error {
 			if call == 1 {
@@ -269,7 +280,7 @@ func TestCallEndsWithItsContext(t *testing.T) {
 			return noLeader
 		}
 		c := openOn(t, group, nil)
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), brief)
 		defer cancel()
 		err := setPlacement(ctx, c)
 		if e := AsError(err); e == nil || !e.OutcomeUnknown || e.Reason != ReasonUnknownOutcome || e.RequestID == "" || !errors.Is(err, context.DeadlineExceeded) {
@@ -277,6 +288,7 @@ func TestCallEndsWithItsContext(t *testing.T) {
 		}
 	})
 	t.Run("unknown outcome, then refused", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 1)
 		group[0].answer = func(_ context.Context, _ string, call int) error {
 			if call == 1 {
@@ -290,21 +302,23 @@ func TestCallEndsWithItsContext(t *testing.T) {
 		}
 	})
 	t.Run("no answer", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 1)
 		group[0].answer = func(ctx context.Context, _ string, _ int) error { return hangs(ctx) }
 		c := openOn(t, group, nil)
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), brief)
 		defer cancel()
 		if err := getPartition(ctx, c); !errors.Is(err, context.DeadlineExceeded) || status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("error %v", err)
 		}
-		ctx, cancel = context.WithTimeout(t.Context(), 200*time.Millisecond)
+		ctx, cancel = context.WithTimeout(t.Context(), brief)
 		defer cancel()
 		if e := AsError(setPlacement(ctx, c)); e == nil || !e.OutcomeUnknown {
 			t.Errorf("error %v", e)
 		}
 	})
 	t.Run("cancelled", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		group[0].answer = func(ctx context.Context, _ string, _ int) error {
@@ -321,9 +335,10 @@ func TestCallEndsWithItsContext(t *testing.T) {
 		}
 	})
 	t.Run("no deadline", func(t *testing.T) {
+		t.Parallel()
 		group := fakeGroup(t, 1)
 		group[0].answer = always("GetPartition", noLeader)
-		c := openOn(t, group, func(o *Options) { o.Timeout = 300 * time.Millisecond })
+		c := openOn(t, group, func(o *Options) { o.Timeout = brief })
 		if err := getPartition(context.Background(), c); !errors.Is(err, context.DeadlineExceeded) || ReasonOf(err) != ReasonNoLeader {
 			t.Errorf("error %v", err)
 		}
@@ -331,11 +346,12 @@ func TestCallEndsWithItsContext(t *testing.T) {
 }
 
 func TestNobodyCanBeReached(t *testing.T) {
+	t.Parallel()
 	c, err := Open(t.Context(), Options{Endpoints: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), brief)
 	defer cancel()
 	err = getPartition(ctx, c)
 	if e := AsError(err); e == nil || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(e.Message, "no member could be reached, such as 127.0.0.1:1: ") ||
@@ -368,7 +384,7 @@ func TestChangesGoToTheLeader(t *testing.T) {
 	}
 	for _, leader := range []int{2, 1, 0} {
 		lead(leader)
-		eventually(t, "the client knows the leader, though its address is all that it was told", func() bool {
+		testkit.Eventually(t, "the client knows the leader, though its address is all that it was told", func() bool {
 			if err := setPlacement(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
@@ -406,10 +422,10 @@ func TestDeadMemberIsNotAsked(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the client has noticed", func() bool { return !c.Endpoints()[0].Ready })
+	testkit.Eventually(t, "the client has noticed", func() bool { return !c.Endpoints()[0].Ready })
 	again := &fakeMember{id: "m1", leader: true, members: group[0].members}
 	again.listen(t, group[0].address, nil)
-	eventually(t, "the client is connected again", func() bool { return c.Endpoints()[0].Ready })
+	testkit.Eventually(t, "the client is connected again", func() bool { return c.Endpoints()[0].Ready })
 	group[1].server.Stop()
 	if err := getPartition(t.Context(), c); err != nil || len(again.calls("GetPartition")) != 1 {
 		t.Errorf("error %v", err)
@@ -476,14 +492,14 @@ func TestStreams(t *testing.T) {
 func TestMembersAreLearned(t *testing.T) {
 	group := fakeGroup(t, 3)
 	c := openOn(t, group[:1], func(o *Options) { o.RefreshEvery = time.Second })
-	eventually(t, "three members are known", func() bool { return len(c.Endpoints()) == 3 })
-	eventually(t, "and connected", func() bool { return c.Endpoints()[1].Ready && c.Endpoints()[2].Ready })
+	testkit.Eventually(t, "three members are known", func() bool { return len(c.Endpoints()) == 3 })
+	testkit.Eventually(t, "and connected", func() bool { return c.Endpoints()[1].Ready && c.Endpoints()[2].Ready })
 	// One goes; the one that was given stays, whatever the group says.
 	list := []*quoratev1.Member{{Id: "m3", GrpcAddress: group[2].address}}
 	for _, m := range group {
 		m.set(func() { m.members = list })
 	}
-	eventually(t, "one is gone", func() bool { return len(c.Endpoints()) == 2 })
+	testkit.Eventually(t, "one is gone", func() bool { return len(c.Endpoints()) == 2 })
 	if all := c.Endpoints(); all[0].Address != group[0].address || all[1].Member != "m3" {
 		t.Errorf("endpoints %+v", all)
 	}

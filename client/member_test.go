@@ -18,10 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
-
-// patience is how long a test waits for what must happen; reaching it is a failure.
-const patience = 20 * time.Second
 
 // fakeMember is a member that answers as a test tells it to: a real one can't be made to fail at the right moment.
 type fakeMember struct {
@@ -186,7 +184,7 @@ func (m *fakeMember) listen(t *testing.T, address string, transport credentials.
 		address = "127.0.0.1:0"
 	}
 	var listener net.Listener
-	eventually(t, "the address is free", func() (free bool) {
+	testkit.Eventually(t, "the address is free", func() (free bool) {
 		var err error
 		listener, err = net.Listen("tcp", address)
 		return err == nil
@@ -251,29 +249,13 @@ func openOn(t *testing.T, group []*fakeMember, change func(*Options)) *Client {
 			t.Error(err)
 		}
 	})
-	eventually(t, "the client is connected", func() bool {
+	testkit.Eventually(t, "the client is connected", func() bool {
 		return !slices.ContainsFunc(c.Endpoints(), func(e EndpointStatus) bool { return !e.Ready })
 	})
 	c.mu.Lock()
 	c.current = c.endpoints[0]
 	c.mu.Unlock()
 	return c
-}
-
-// eventually waits for a condition that nothing announces.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	every := time.NewTicker(2 * time.Millisecond)
-	defer every.Stop()
-	for !condition() {
-		select {
-		case <-every.C:
-		case <-deadline.C:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 // refusal is an error as members give it.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // fakeLog has the events of a group, as all of its members tell them.
@@ -144,7 +145,7 @@ func TestWatchMissesNothing(t *testing.T) {
 	l.mu.Unlock()
 	add(100)
 	w := c.Watch(WatchOptions{FromRevision: 1})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	var got []string
 	for len(got) < len(want) {
@@ -264,7 +265,7 @@ func TestWatchOfASilentMember(t *testing.T) {
 		return hangs(stream.Context())
 	}
 	w := openOn(t, group, nil).Watch(WatchOptions{FromRevision: 1})
-	w.silence = 100 * time.Millisecond
+	w.silence = brief
 	if got, err := collect(t.Context(), w, 1); err != nil || len(got) != 1 || len(group[1].calls("WatchEvents")) != 1 {
 		t.Errorf("told %v, error %v", got, err)
 	}
@@ -322,7 +323,7 @@ func TestFollowPartitions(t *testing.T) {
 		page(5, "", partition("c", cutover, "b1", 4, 4)),
 	}
 	c := openOn(t, group, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	var synced []uint64
 	var got []string

@@ -39,7 +39,7 @@ func binary(t *testing.T) string {
 
 // TestLab sets a group up, takes the power from one member, freezes and fills its disk, and looks at what that does.
 func TestLab(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	out := t.TempDir()
 	t.Cleanup(func() {

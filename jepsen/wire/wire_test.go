@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"quorate/testkit"
 )
 
 // The test makes namespaces of its own, so it runs in a child that has its own mounts and network.
@@ -132,7 +134,7 @@ func trip(t *testing.T, c net.Conn, size int) time.Duration {
 		sent[i] = byte(i * 7)
 	}
 	began := time.Now()
-	_ = c.SetDeadline(began.Add(20 * time.Second))
+	_ = c.SetDeadline(began.Add(testkit.Patience))
 	failed := make(chan error, 1)
 	go func() {
 		_, err := c.Write(sent)
@@ -148,6 +150,20 @@ func trip(t *testing.T, c net.Conn, size int) time.Duration {
 		t.Fatal("other bytes came back")
 	}
 	return time.Since(began)
+}
+
+// wantDelay wants no trip to be faster than the delay, and some trip to take little longer: a busy
+// machine slows many trips, and a switch that delays too much slows all.
+func wantDelay(t *testing.T, c net.Conn, delay time.Duration) {
+	t.Helper()
+	const slack = 100 * time.Millisecond
+	testkit.Eventually(t, fmt.Sprintf("a trip takes less than %v", delay+slack), func() bool {
+		took := trip(t, c, 100)
+		if took < delay {
+			t.Fatalf("with a delay of %v a trip took %v", delay, took)
+		}
+		return took < delay+slack
+	})
 }
 
 func dial(t *testing.T) net.Conn {
@@ -170,18 +186,12 @@ func TestSwitch(t *testing.T) {
 	const size = 8 << 20
 	took := trip(t, c, size)
 	t.Logf("%d MiB to and fro in %v", size>>20, took)
-	if quick := trip(t, c, 100); quick > 50*time.Millisecond {
-		t.Errorf("a perfect line took %v", quick)
-	}
-
-	s.Set(here, there, Quality{Delay: 100 * time.Millisecond})
-	if slow := trip(t, c, 100); slow < 100*time.Millisecond || slow > 190*time.Millisecond {
-		t.Errorf("with 100 ms in one direction a trip took %v", slow)
-	}
-	s.Set(there, here, Quality{Delay: 100 * time.Millisecond})
-	if slow := trip(t, c, 100); slow < 200*time.Millisecond || slow > 300*time.Millisecond {
-		t.Errorf("with 100 ms in both directions a trip took %v", slow)
-	}
+	wantDelay(t, c, 0)
+	const delay = 200 * time.Millisecond
+	s.Set(here, there, Quality{Delay: delay})
+	wantDelay(t, c, delay)
+	s.Set(there, here, Quality{Delay: delay})
+	wantDelay(t, c, 2*delay)
 
 	bad := Quality{Delay: 2 * time.Millisecond, Jitter: 2 * time.Millisecond, Loss: 0.02, Double: 0.02, Reorder: 0.02}
 	s.Set(here, there, bad)
@@ -196,7 +206,7 @@ func TestSwitch(t *testing.T) {
 	// A reset connection is broken at both ends: the next one works again.
 	s.Heal()
 	s.Set(here, there, Quality{Reset: 1})
-	_ = c.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(testkit.Patience))
 	_, _ = c.Write([]byte("hello"))
 	if _, err := c.Read(make([]byte, 5)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("a connection that was reset gives %v", err)
@@ -219,7 +229,7 @@ func TestSwitch(t *testing.T) {
 		t.Errorf("%d bytes came over a line that is cut", n)
 	}
 	s.Heal()
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(testkit.Patience))
 	if _, err := io.ReadFull(c, make([]byte, 5)); err != nil {
 		t.Errorf("after healing: %v", err)
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // TestIdleAndReset proves that neither an idle connection nor one that is reset
@@ -127,7 +129,7 @@ func TestPartialBytes(t *testing.T) {
 	s, addr := start(t, Config{Limits: Limits{MaxPartialBytes: 10000}}, &echo{})
 	first, second := connect(t, addr), connect(t, addr)
 	first.send(first.chunk("MSGC", 1, make([]byte, 6000)))
-	eventually(t, "first chunk held", func() bool { return s.partialBytes.Load() == 6000 })
+	testkit.Eventually(t, "first chunk held", func() bool { return s.partialBytes.Load() == 6000 })
 	second.send(second.chunk("MSGC", 1, make([]byte, 6000)))
 	second.expectError(ua.StatusBadTCPNotEnoughResources)
 	if got := s.partialBytes.Load(); got != 6000 {
@@ -140,9 +142,9 @@ func TestPartialBytes(t *testing.T) {
 		t.Errorf("%d bytes held after an abort", got)
 	}
 	first.send(first.chunk("MSGC", 1, make([]byte, 6000)))
-	eventually(t, "chunk held", func() bool { return s.partialBytes.Load() == 6000 })
+	testkit.Eventually(t, "chunk held", func() bool { return s.partialBytes.Load() == 6000 })
 	first.Close()
-	eventually(t, "memory given back", func() bool { return s.partialBytes.Load() == 0 })
+	testkit.Eventually(t, "memory given back", func() bool { return s.partialBytes.Load() == 0 })
 }
 
 // TestChunkedRequest proves that a request may come in pieces.
@@ -181,7 +183,7 @@ func TestUndecodable(t *testing.T) {
 	r.alive()
 	r.send(r.chunk("CLOF", 5, encode(t, &ua.CloseSecureChannelRequest{})))
 	r.expectEnd()
-	eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
+	testkit.Eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
 }
 
 // TestSlowReader proves that a client that reads nothing is disconnected, by
@@ -216,7 +218,7 @@ func TestSlowReader(t *testing.T) {
 				t.Errorf("%d messages sent, then: %v", n, err)
 			}
 			got.expect(t, "slow Good")
-			eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
+			testkit.Eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
 			if err := ch.Send(1, resp); !errors.Is(err, ErrClosed) {
 				t.Errorf("Send after the end: %v", err)
 			}
@@ -245,7 +247,7 @@ func TestBackPressure(t *testing.T) {
 			}
 		}
 	}()
-	eventually(t, "some are served", func() bool { return h.served.Load() > 20 })
+	testkit.Eventually(t, "some are served", func() bool { return h.served.Load() > 20 })
 	for i := range uint32(requests) {
 		if id, _ := r.response(); id != i {
 			t.Fatalf("response %d came in place of %d", id, i)
@@ -267,7 +269,7 @@ func TestPanic(t *testing.T) {
 	other, r := connect(t, addr), connect(t, addr)
 	r.send(r.chunk("MSGF", 1, readRequest(t, 13)))
 	r.expectError(ua.StatusBadTCPInternalError)
-	eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
+	testkit.Eventually(t, "handler told", func() bool { return h.closed.Load() == 1 })
 	other.alive()
 	if panics.Load() != 1 {
 		t.Errorf("%d panics counted", panics.Load())
@@ -363,7 +365,7 @@ func TestPlaces(t *testing.T) {
 			dialRaw(t, addr).expectError(ua.StatusBadTCPServerTooBusy)
 			got.expect(t, "too_many BadTCPServerTooBusy")
 			used[0].Close()
-			eventually(t, "a place is free", func() bool { return h.closed.Load() == 1 })
+			testkit.Eventually(t, "a place is free", func() bool { return h.closed.Load() == 1 })
 			alive(t, addr)
 			used[1].alive()
 		})
@@ -424,7 +426,7 @@ func TestHandlerClose(t *testing.T) {
 	r.alive()
 	h.last.Load().Close(ua.StatusOK)
 	r.expectEnd()
-	eventually(t, "handler told", func() bool { return h.closed.Load() == 2 })
+	testkit.Eventually(t, "handler told", func() bool { return h.closed.Load() == 2 })
 }
 
 // TestManyConnections opens and closes connections in all ways at a time, and ends
@@ -441,7 +443,7 @@ func TestManyConnections(t *testing.T) {
 				return
 			}
 			defer nc.Close()
-			_ = nc.SetDeadline(time.Now().Add(patience))
+			_ = nc.SetDeadline(time.Now().Add(testkit.Patience))
 			switch i % 4 {
 			case 0:
 				_ = nc.(*net.TCPConn).SetLinger(0)
@@ -458,7 +460,7 @@ func TestManyConnections(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	eventually(t, "all places are free", func() bool {
+	testkit.Eventually(t, "all places are free", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return len(s.channels) == 0 && len(s.perHost) == 0

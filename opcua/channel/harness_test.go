@@ -21,9 +21,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what has to happen.
-const patience = 20 * time.Second
-
 // identity is a key with a self-signed certificate.
 type identity struct {
 	key  *rsa.PrivateKey
@@ -103,7 +100,7 @@ func start(t testing.TB, cfg Config, h Handler) (s *Server, addr string) {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -124,13 +121,13 @@ type client struct {
 // dial opens a secure channel with gopcua's client.
 func dial(t testing.TB, addr, policyURI string, mode ua.MessageSecurityMode, lifetime time.Duration, id, server identity) (*client, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	conn, err := uacp.Dial(ctx, "opc.tcp://"+addr)
 	if err != nil {
 		return nil, err
 	}
-	cfg := &uasc.Config{SecurityPolicyURI: policyURI, SecurityMode: mode, Lifetime: uint32(lifetime / time.Millisecond), RequestTimeout: patience}
+	cfg := &uasc.Config{SecurityPolicyURI: policyURI, SecurityMode: mode, Lifetime: uint32(lifetime / time.Millisecond), RequestTimeout: testkit.Patience}
 	if mode != ua.MessageSecurityModeNone {
 		cfg.Certificate, cfg.LocalKey = id.cert, id.key
 		cfg.RemoteCertificate, cfg.Thumbprint = server.cert, uapolicy.Thumbprint(server.cert)
@@ -167,7 +164,7 @@ func (c *client) read(nodes ...string) error {
 	for _, n := range nodes {
 		req.NodesToRead = append(req.NodesToRead, &ua.ReadValueID{NodeID: ua.MustParseNodeID(n), AttributeID: ua.AttributeIDValue, DataEncoding: &ua.QualifiedName{}})
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	return c.SendRequest(ctx, req, nil, func(r ua.Response) error {
 		resp, ok := r.(*ua.ReadResponse)
@@ -181,22 +178,6 @@ func (c *client) read(nodes ...string) error {
 		}
 		return nil
 	})
-}
-
-// eventually waits until a condition holds.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-deadline.C:
-			t.Fatalf("never happened: %s", what)
-		case <-tick.C:
-		}
-	}
 }
 
 func (id identity) certificate() ([]byte, *rsa.PrivateKey) { return id.cert, id.key }

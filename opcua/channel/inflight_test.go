@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // secured is a client with security that, unlike gopcua's, has requests under
@@ -163,7 +165,7 @@ func TestSendFromEverywhere(t *testing.T) {
 			}
 		}()
 	}
-	_ = r.SetDeadline(time.Now().Add(patience))
+	_ = r.SetDeadline(time.Now().Add(testkit.Patience))
 	next := [senders]uint32{}
 	for n := range uint32(senders * each) {
 		rest := r.expect("MSGF")

@@ -13,6 +13,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/wire"
+	"quorate/testkit"
 )
 
 // raw is a client that sends whatever a test wants, without security.
@@ -29,7 +30,7 @@ func dialRaw(t testing.TB, addr string) *raw {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(patience))
+	_ = nc.SetDeadline(time.Now().Add(testkit.Patience))
 	return &raw{t: t, Conn: nc}
 }
 
@@ -214,7 +215,7 @@ func (r rejects) events() Events {
 
 func (r rejects) expect(t testing.TB, want string) {
 	t.Helper()
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(testkit.Patience)
 	defer timeout.Stop()
 	select {
 	case got := <-r:

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // TestRenewalUnderLoad renews every second while requests go back and forth.
@@ -42,7 +44,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 					}
 				}()
 			}
-			timeout := time.After(patience)
+			timeout := time.After(testkit.Patience)
 			for n := 0; n < renewals; n++ {
 				select {
 				case <-renewed:

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 func TestStats(t *testing.T) {
@@ -30,11 +32,11 @@ func TestStats(t *testing.T) {
 	}
 	unlucky.send(unlucky.chunk("MSGF", 1, readRequest(t, 13)))
 	unlucky.expectError(ua.StatusBadTCPInternalError)
-	eventually(t, "the place is free", func() bool { return s.Stats().Connections == 1 })
+	testkit.Eventually(t, "the place is free", func() bool { return s.Stats().Connections == 1 })
 	reverse := dialRaw(t, addr)
 	reverse.send([]byte("RHEF\x08\x00\x00\x00"))
 	reverse.expectError(ua.StatusBadTCPMessageTypeInvalid)
-	eventually(t, "the place is free again", func() bool { return s.Stats().Connections == 1 })
+	testkit.Eventually(t, "the place is free again", func() bool { return s.Stats().Connections == 1 })
 	got := s.Stats()
 	if got.Accepted != 3 || got.Panics != 1 || got.PartialBytes != 0 {
 		t.Errorf("stats %+v", got)

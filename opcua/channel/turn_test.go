@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // openOn opens a channel on a connection of a bubble.
@@ -168,5 +170,5 @@ func TestQueuedBytes(t *testing.T) {
 		_ = c.nc.Close()
 	}
 	s.mu.Unlock()
-	eventually(t, "nothing is queued", func() bool { return s.queuedBytes.Load() == 0 })
+	testkit.Eventually(t, "nothing is queued", func() bool { return s.queuedBytes.Load() == 0 })
 }

@@ -72,7 +72,7 @@ func serve(t testing.TB, change ...func(*Config)) *served {
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -102,7 +102,7 @@ func clientOf(who identity, mode ua.MessageSecurityMode) []opcua.Option {
 
 func (s *served) client(t testing.TB, opts ...opcua.Option) *opcua.Client {
 	t.Helper()
-	c, err := opcua.NewClient(s.url, append([]opcua.Option{opcua.AutoReconnect(false), opcua.RequestTimeout(10 * time.Second)}, opts...)...)
+	c, err := opcua.NewClient(s.url, append([]opcua.Option{opcua.AutoReconnect(false), opcua.RequestTimeout(testkit.Patience)}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func (s *served) connect(t testing.TB, opts ...opcua.Option) *opcua.Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 		defer cancel()
 		_ = c.Close(ctx)
 	})
@@ -167,7 +167,7 @@ func wantChanges(t *testing.T, s *served, c *opcua.Client, changes int64) {
 	if err != nil || res.Results[0].StatusCode != ua.StatusOK {
 		t.Fatalf("Monitor: %+v, %v", res, err)
 	}
-	timeout := time.After(20 * time.Second)
+	timeout := time.After(testkit.Patience)
 	next, last := int64(0), int64(0) // to be seen, and set
 	for next <= changes {
 		select {
@@ -247,5 +247,5 @@ func TestSessionsEndWithTheirClients(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "all sessions and subscriptions to be gone", func() bool { return s.Stats() == Stats{} })
+	testkit.Eventually(t, "all sessions and subscriptions to be gone", func() bool { return s.Stats() == Stats{} })
 }

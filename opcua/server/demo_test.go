@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/gopcua/opcua/ua"
 
@@ -212,20 +211,4 @@ func text(s string) ua.LocalizedText {
 
 func dataValue(v any) *ua.DataValue {
 	return &ua.DataValue{EncodingMask: ua.DataValueValue, Value: ua.MustVariant(v)}
-}
-
-// eventually waits for a condition that other goroutines bring about.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(10 * time.Second)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-deadline.C:
-			t.Fatalf("timed out waiting for: %s", what)
-		case <-tick.C:
-		}
-	}
 }

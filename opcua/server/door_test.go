@@ -5,10 +5,11 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 const peerURI = "urn:demo:peer"
@@ -145,7 +146,7 @@ func TestSessionsThatComeWhileItIsShut(t *testing.T) {
 // TestShutBreaksConnections has a real client, which is to notice.
 func TestShutBreaksConnections(t *testing.T) {
 	s := serve(t, exemptPeer)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	connect := func(opts ...opcua.Option) (*opcua.Client, error) {
 		c, err := opcua.NewClient(s.url, append(opts, opcua.AutoReconnect(false))...)

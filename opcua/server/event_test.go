@@ -12,6 +12,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/space"
+	"quorate/testkit"
 )
 
 var floorField = ua.QualifiedName{NamespaceIndex: 1, Name: "Floor"}
@@ -319,7 +320,7 @@ func TestEventsOnTheWire(t *testing.T) {
 	s := serve(t)
 	c := s.connect(t)
 	notes := make(chan *opcua.PublishNotificationData, 10)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	sub, err := c.Subscribe(ctx, &opcua.SubscriptionParameters{Interval: 10 * time.Millisecond}, notes)
 	if err != nil {

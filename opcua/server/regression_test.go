@@ -16,6 +16,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/channel"
+	"quorate/testkit"
 )
 
 // What kills or hangs other servers, on the wire. After each of these attacks another client has to be served as before.
@@ -276,5 +277,5 @@ func TestStalledSubscriberOnTheWire(t *testing.T) {
 		})
 	}
 	wantChanges(t, s, healthy, 300)
-	eventually(t, "the stalled client to be disconnected", func() bool { return slow.Load() == 1 })
+	testkit.Eventually(t, "the stalled client to be disconnected", func() bool { return slow.Load() == 1 })
 }

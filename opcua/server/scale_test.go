@@ -7,6 +7,8 @@ import (
 
 	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // TestThousandSessions has a thousand sessions with phases of their own watch a value at 100 ms. Each gets a fresh value in each
@@ -57,7 +59,7 @@ func TestShutdownWithLiveClients(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		t.Fatal(err)

@@ -21,6 +21,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/wire"
+	"quorate/testkit"
 )
 
 // soakVisits is how many clients come and go: `go test -run TestSoak -soak 200000 ./opcua/server` is the long form.
@@ -49,7 +50,7 @@ func newVisitor(t *testing.T, s *served) *visitor {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(testkit.Patience))
 	return &visitor{Conn: conn}
 }
 
@@ -225,8 +226,8 @@ func TestSoak(t *testing.T) {
 	heap, goroutines, files := inUse(), runtime.NumGoroutine(), openFiles()
 	visits(t, s, *soakVisits)
 	rest(t, s)
-	eventually(t, "goroutines to be as few as before", func() bool { return runtime.NumGoroutine() <= goroutines })
-	eventually(t, "open files to be as few as before", func() bool { return openFiles() <= files })
+	testkit.Eventually(t, "goroutines to be as few as before", func() bool { return runtime.NumGoroutine() <= goroutines })
+	testkit.Eventually(t, "open files to be as few as before", func() bool { return openFiles() <= files })
 	if now := inUse(); now > heap+soakHeap {
 		t.Errorf("%d bytes of heap after %d visits, %d before", now, *soakVisits, heap)
 	}
@@ -260,7 +261,7 @@ func visits(t *testing.T, s *served, n int) {
 				}
 			}
 			for _, conn := range left {
-				_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+				_ = conn.SetReadDeadline(time.Now().Add(testkit.Patience))
 				if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Error("a silent connection is still open")
 				}
@@ -283,7 +284,7 @@ func visit(url string, do func(v *visitor) error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(testkit.Patience))
 	if do == nil {
 		return conn, nil
 	}
@@ -298,8 +299,8 @@ func visit(url string, do func(v *visitor) error) (net.Conn, error) {
 func rest(t *testing.T, s *served) {
 	t.Helper()
 	e, sessions := s.services.engine, s.services.sessions
-	eventually(t, "sessions, subscriptions and items to time out", func() bool { return s.Stats() == Stats{} })
-	eventually(t, "all counts to be zero", func() bool {
+	testkit.Eventually(t, "sessions, subscriptions and items to time out", func() bool { return s.Stats() == Stats{} })
+	testkit.Eventually(t, "all counts to be zero", func() bool {
 		e.hub.mu.Lock()
 		e.registry.mu.Lock()
 		sessions.mu.Lock()

@@ -8,6 +8,8 @@ import (
 
 	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // other is a second client of a rig.
@@ -318,7 +320,7 @@ func TestTransferOnTheWire(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	if err := second.Send(ctx, &ua.PublishRequest{}, func(resp ua.Response) error {
 		if list := values(t, resp); len(list) == 0 || list[len(list)-1].Value.Value.Int() != 41 {

@@ -13,6 +13,7 @@ import (
 	"quorate/opcua/channel"
 	"quorate/opcua/server"
 	"quorate/opcua/space"
+	"quorate/testkit"
 )
 
 // serve starts a server of ours that has ServiceLevel, and returns it with its URL.
@@ -116,15 +117,9 @@ func TestACallerThatGoesLeavesTheChannelWhole(t *testing.T) {
 		t.Fatalf("%d items, want 1", had)
 	}
 	s.Close() // It has its answer when it returns, or has waited CloseTimeout for it.
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	limit := time.After(time.Second) // Far less than the session's time-out and the subscription's lifetime.
-	for at.Stats().MonitoredItems != 0 {
-		select {
-		case <-look.C:
-		case <-limit:
-			t.Fatalf("after the session was closed, the server has %d items", at.Stats().MonitoredItems)
-		}
+	// Well before the session would time out by itself.
+	if !testkit.Within(Timeout/3, func() bool { return at.Stats().MonitoredItems == 0 }) {
+		t.Fatalf("after the session was closed, the server has %d items", at.Stats().MonitoredItems)
 	}
 }
 
