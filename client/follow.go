@@ -162,7 +162,7 @@ func resolutions(event *quoratev1.Event) []*quoratev1.Resolution {
 	return []*quoratev1.Resolution{resolutionOf(change.GetPartition())}
 }
 
-// resolutionOf says where a partition is read and written (partitions.md §1).
+// resolutionOf says where a partition is read and written.
 func resolutionOf(p *quoratev1.Partition) *quoratev1.Resolution {
 	r := &quoratev1.Resolution{
 		Partition: p.GetId(), Phase: p.GetPhase(), ReadPlacement: p.GetPlacement(), WritePlacement: p.GetPlacement(), Epoch: p.GetEpoch(), Revision: p.GetRevision(),

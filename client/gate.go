@@ -65,7 +65,8 @@ type GateLink interface {
 // ErrUnregistered means that the group doesn't know the instance, or knows it with another session.
 var ErrUnregistered = errors.New("client: the instance is not registered")
 
-// Gate answers "may I write to this partition now, and where" from memory, under a gate lease that it keeps renewed (partitions.md §2).
+// Gate answers "may I write to this partition now, and where" from memory, under a gate lease that
+// it keeps renewed (docs/partitions.md).
 // Without a lease, as after a loss of the group, it asks the group each time. Either way an answer is as good as one of CheckGate: the group
 // changes nothing of a partition before every gate has let go of it.
 //

@@ -43,7 +43,8 @@ func (calmLink) Resolve(_ context.Context, partitions []string) (found []*quorat
 
 func (calmLink) Remove(context.Context, string, string, bool) error { return nil }
 
-// BenchmarkGate is Enter and Done from memory (platform.md §9: 5,000,000/s). The 100,000 partitions are asked for in no order that a cache knows.
+// BenchmarkGate is Enter and Done from memory. The 100,000 partitions are asked for in no order
+// that a cache knows.
 func BenchmarkGate(b *testing.B) {
 	for _, partitions := range []int{1, 100_000} {
 		g, err := OpenGate(b.Context(), calmLink{}, GateOptions{ID: "bench"})

@@ -51,7 +51,7 @@ type options struct {
 	enough    int
 	mutant    string
 	once      bool
-	trial     trial
+	mutantRun mutantRun
 	// verdicts are what a run found.
 	verdicts []validate.Verdict
 }

@@ -20,9 +20,9 @@ import (
 // mutantLimit is how long it may take until a mutant is caught.
 const mutantLimit = 5 * time.Minute
 
-// trial is what shows that a rule is broken which the product keeps (package mutant): traffic, faults, and the claims of which one has to be found broken. A run that
+// mutantRun is what shows that a rule is broken which the product keeps (package mutant): traffic, faults, and the claims of which one has to be found broken. A run that
 // fails for any other reason proves nothing.
-type trial struct {
+type mutantRun struct {
 	name      string
 	workloads string
 	nemeses   string
@@ -32,9 +32,9 @@ type trial struct {
 	claims  []string
 }
 
-// trials are those of all mutants. Watches tell the checks what nobody was told at the return of his call. A serving lease is to be seen to run
+// mutantRuns are those of all mutants. Watches tell the checks what nobody was told at the return of his call. A serving lease is to be seen to run
 // out, 5 s after it was renewed last, and somebody else to get the right meanwhile: for that a fault has to last.
-var trials = []trial{
+var mutantRuns = []mutantRun{
 	{"no-sync", "member,topology,partition,lease,watch", "power-loss-all,power-loss-majority", 70 * time.Second, 0, []string{"durability", "linearizability", "generations", "watches"}},
 	{"unconfirmed", "member,topology,partition,gate,lease,maintenance,watch", "late-hand-over", 70 * time.Second, 0, []string{"linearizability", "partitions"}},
 	{"no-barrier", "member,partition,gate,watch", "none", 45 * time.Second, 0, []string{"partitions"}},
@@ -46,26 +46,26 @@ var trials = []trial{
 
 func mutantNames() []string {
 	var names []string
-	for _, t := range trials {
+	for _, t := range mutantRuns {
 		names = append(names, t.name)
 	}
 	return names
 }
 
-// try makes a run that of the mutant's trial, where flags don't say otherwise.
+// try makes a run that of the mutant's mutantRun, where flags don't say otherwise.
 func (o *options) try(given map[string]bool) (workloads, nemeses string, err error) {
-	i := slices.IndexFunc(trials, func(t trial) bool { return t.name == o.mutant })
+	i := slices.IndexFunc(mutantRuns, func(t mutantRun) bool { return t.name == o.mutant })
 	if i < 0 {
 		return "", "", fmt.Errorf("--mutant: %q is none of %s", o.mutant, strings.Join(mutantNames(), " "))
 	}
-	o.trial = trials[i]
+	o.mutantRun = mutantRuns[i]
 	if !given["duration"] {
-		o.duration = o.trial.duration
+		o.duration = o.mutantRun.duration
 	}
 	if !given["log-store"] {
 		o.logStore = "bolt" // The other has no way not to sync.
 	}
-	return o.trial.workloads, o.trial.nemeses, nil
+	return o.mutantRun.workloads, o.mutantRun.nemeses, nil
 }
 
 // breaks proves that the command is one that can break rules: it refuses a rule that there is none of. Any other takes no notice.
@@ -80,10 +80,10 @@ func breaks(ctx context.Context, binary string) error {
 	return fmt.Errorf("--quorate: %s was not built with the tag mutant", binary)
 }
 
-// notCaught is the exit code of one attempt in which no claim of the trial was found broken.
+// notCaught is the exit code of one attempt in which no claim of the mutantRun was found broken.
 const notCaught = 3
 
-// runMutant runs until a claim of the trial is found broken, with another seed each time. It says whether that was so in time. Each attempt is a process of its
+// runMutant runs until a claim of the mutantRun is found broken, with another seed each time. It says whether that was so in time. Each attempt is a process of its
 // own: namespaces and what is mounted in them go with it.
 func runMutant(ctx context.Context, o *options) (caught bool, err error) {
 	if err := breaks(ctx, o.binary); err != nil {
@@ -110,14 +110,14 @@ func runMutant(ctx context.Context, o *options) (caught bool, err error) {
 	}
 }
 
-// tryOnce is one attempt. It says whether a claim of the trial was found broken.
+// tryOnce is one attempt. It says whether a claim of the mutantRun was found broken.
 func tryOnce(ctx context.Context, o *options) (caught bool, err error) {
 	o.out = filepath.Join(o.out, o.mutant)
 	if _, err := run(ctx, o); err != nil {
 		return false, err
 	}
 	for _, v := range o.verdicts {
-		if slices.Contains(o.trial.claims, v.Name) && len(v.Problems) > 0 {
+		if slices.Contains(o.mutantRun.claims, v.Name) && len(v.Problems) > 0 {
 			fmt.Printf("mutant %s: noticed by %s: %s\n", o.mutant, v.Name, v.Problems[0].Text)
 			return true, nil
 		}
@@ -126,7 +126,7 @@ func tryOnce(ctx context.Context, o *options) (caught bool, err error) {
 }
 
 // known says whether names are those of claims, workloads and faults that there are.
-func (t trial) known() error {
+func (t mutantRun) known() error {
 	var errs []error
 	for _, claim := range t.claims {
 		if !slices.Contains(validate.Names(), claim) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestTrials: every mutant that a build can be has a trial, with traffic, faults and claims that there are, and is run by make.
-func TestTrials(t *testing.T) {
+// TestEveryMutantHasARun: every mutant that a build can be has a mutantRun, with traffic, faults and claims that there are, and is run by make.
+func TestEveryMutantHasARun(t *testing.T) {
 	source, err := os.ReadFile("../mutant/on.go")
 	if err != nil {
 		t.Fatal(err)
@@ -19,13 +19,13 @@ func TestTrials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(string(source), `= name == "`); n != len(trials) || n < 6 {
-		t.Errorf("there are %d mutants and %d trials", n, len(trials))
+	if n := strings.Count(string(source), `= name == "`); n != len(mutantRuns) || n < 6 {
+		t.Errorf("there are %d mutants and %d runs", n, len(mutantRuns))
 	}
 	if !strings.Contains(string(makefile), "for m in "+strings.Join(mutantNames(), " ")+";") {
 		t.Error("make chaos-mutants doesn't run each of them")
 	}
-	for _, one := range trials {
+	for _, one := range mutantRuns {
 		if !strings.Contains(string(source), `"`+one.name+`"`) {
 			t.Errorf("no build can be the mutant %s", one.name)
 		}
@@ -36,7 +36,7 @@ func TestTrials(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if o.duration != one.duration || o.logStore != "bolt" || o.trial.name != one.name {
+		if o.duration != one.duration || o.logStore != "bolt" || o.mutantRun.name != one.name {
 			t.Errorf("%s: %+v", one.name, o)
 		}
 	}

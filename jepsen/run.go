@@ -24,7 +24,8 @@ const (
 	faultMost = 8 * time.Second
 	// warmUp is for how long there is traffic before the first fault.
 	warmUp = 3 * time.Second
-	// recoverLimit is how long after the last heal every operation has to succeed again (chaos.md, check 9), and quietLasts how long traffic goes on then.
+	// recoverLimit is how long after the last heal every operation has to succeed again
+	// (docs/chaos.md), and quietLasts how long traffic goes on then.
 	recoverLimit = 10 * time.Second
 	quietLasts   = 5 * time.Second
 	// healReserve is what is left for the last faults to be healed.
@@ -131,7 +132,7 @@ func (c *chaos) live(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.env.Close()) }()
 	c.world = &nemesis.World{
-		Lab: c.lab, Group: traffic.NewGroup(c.env), Length: cmp.Or(c.trial.longest, faultMost), Random: rand.New(&sharedSource{source: rand.NewPCG(c.seed, 3)}),
+		Lab: c.lab, Group: traffic.NewGroup(c.env), Length: cmp.Or(c.mutantRun.longest, faultMost), Random: rand.New(&sharedSource{source: rand.NewPCG(c.seed, 3)}),
 	}
 	setup, cancel := context.WithTimeout(ctx, readyLimit)
 	defer cancel()

@@ -44,7 +44,7 @@ func tellSpan(w io.Writer, h history.History, s span) error {
 			continue
 		}
 		lines = append(lines, told{op.Call, fmt.Sprintf("%9.3f–%-9.3f %d %s at %s: %s %s of %s %s → %s %s%s", op.Call.Seconds(), op.Return.Seconds(), op.ID, op.Client,
-			cmp.Or(op.Member, "any"), op.Noun, op.Kind, op.Key, op.Input, op.Outcome, op.Output, op.Error)})
+			cmp.Or(op.Member, "any"), op.Resource, op.Kind, op.Key, op.Input, op.Outcome, op.Output, op.Error)})
 	}
 	slices.SortStableFunc(lines, func(a, b told) int { return cmp.Compare(a.at, b.at) })
 	for _, l := range lines {

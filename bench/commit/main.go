@@ -31,7 +31,7 @@ import (
 
 const (
 	callLimit   = 10 * time.Second
-	payloadSize = 256 // bytes: what etcd's own benchmark puts (platform.md §9)
+	payloadSize = 256 // bytes: what etcd's own benchmark puts
 )
 
 func main() {

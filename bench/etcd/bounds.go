@@ -2,7 +2,7 @@ package main
 
 import "fmt"
 
-// bound is a row of platform.md §9: what must be reached, and what is aimed at.
+// bound is the floor and the aim of one figure: what must be reached, and what is aimed at.
 type bound struct {
 	name       string
 	floor, aim float64 // aim is 0 where there is none

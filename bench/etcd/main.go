@@ -1,5 +1,5 @@
 // Command etcd measures Quorate beside etcd, on the same machine and disk, over the same loopback, and holds what comes out against the floors and aims of
-// platform.md §9 (bounds.go). It prints lines
+// bounds.go. It prints lines
 //
 //	RESULT name value unit
 //	BOUND name value unit at least|at most FLOOR met|missed, aim AIM met|missed

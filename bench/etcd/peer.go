@@ -23,7 +23,7 @@ import (
 
 const (
 	etcdMembers = 3
-	// valueSize is what etcd's own benchmark puts, and platform.md §9 asks for.
+	// valueSize is what etcd's own benchmark puts.
 	valueSize = 256
 	// quota is how large etcd's database may grow: it keeps all revisions, and the 2 GiB of its default would end a long run.
 	quota = 8 << 30

@@ -232,7 +232,8 @@ func (b *bench) resolve(ctx context.Context, q *quorate, partitions int) ([]samp
 }
 
 const (
-	// resolveKeys is how many partitions one call resolves, as platform.md §9 has it, and resolveCallers how many callers do that at once.
+	// resolveKeys is how many partitions one call resolves, and resolveCallers how many callers do
+	// that at once.
 	resolveKeys    = 100
 	resolveCallers = 64
 )

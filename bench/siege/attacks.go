@@ -28,7 +28,8 @@ const (
 	crowd = 1_250
 )
 
-// attacks are those of opcua.md §1 and issue 3, and those that cost a server most. First come those that need no session.
+// attacks are those known to bring OPC UA servers down, and those that cost a server most. First
+// come those that need no session.
 var attacks = []attack{
 	{name: "idle_connections", short: true, workers: crowd, work: idle},
 	{name: "connect_and_reset", short: true, workers: few, work: reset},

@@ -1,6 +1,6 @@
-// Command siege attacks the OPC UA servers of a real group in every way of opcua.md §1 and some more, one after the other, and
-// measures what others feel of it: another client's reads, clients that come new, the group's heartbeats, and the member itself. It
-// prints lines
+// Command siege attacks the OPC UA servers of a real group in every way of attacks.go, one after
+// the other, and measures what others feel of it: another client's reads, clients that come new,
+// the group's heartbeats, and the member itself. It prints lines
 //
 //	RESULT name value unit
 //

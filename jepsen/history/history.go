@@ -37,10 +37,10 @@ type Op struct {
 	// Client is who made it, one operation at a time, and Member whom it asked; empty where the client library chose.
 	Client string `json:"client"`
 	Member string `json:"member,omitempty"`
-	// Noun is what it concerns, such as partition, Kind what it does, and Key which one.
-	Noun string `json:"noun"`
-	Kind string `json:"kind"`
-	Key  string `json:"key"`
+	// Resource is what it concerns, such as partition, Kind what it does, and Key which one.
+	Resource string `json:"noun"`
+	Kind     string `json:"kind"`
+	Key      string `json:"key"`
 	// Call and Return are since the run began. Return is 0 while it is under way.
 	Call    time.Duration   `json:"call"`
 	Return  time.Duration   `json:"return"`
@@ -203,11 +203,11 @@ func Read(r io.Reader) (History, error) {
 	return h, lines.Err()
 }
 
-// Of returns the operations of one noun, in the order of their calls.
-func (h History) Of(noun string) []Op {
+// Of returns the operations of one resource, in the order of their calls.
+func (h History) Of(resource string) []Op {
 	var found []Op
 	for _, op := range h.Ops {
-		if op.Noun == noun {
+		if op.Resource == resource {
 			found = append(found, op)
 		}
 	}

@@ -14,8 +14,8 @@ func TestHistoryIsKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := l.Begin(Op{Client: "c1", Noun: "partition", Kind: "begin", Key: "p1"}, map[string]string{"to": "b2"})
-	l.Begin(Op{Client: "c2", Noun: "partition", Kind: "cutover", Key: "p2"}, nil)
+	done := l.Begin(Op{Client: "c1", Resource: "partition", Kind: "begin", Key: "p1"}, map[string]string{"to": "b2"})
+	l.Begin(Op{Client: "c2", Resource: "partition", Kind: "cutover", Key: "p2"}, nil)
 	l.End(done, Refused, nil, errors.New("ALREADY_MIGRATING"))
 	l.Mark(Mark{Kind: "fault", Member: "m1", Text: "SIGKILL"}, nil)
 	now := l.History()

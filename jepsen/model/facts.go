@@ -111,14 +111,14 @@ func (f *facts) gatherOp(op *history.Op) error {
 		}
 		f.moments = append(f.moments, m)
 	}
-	if op.Noun == "maintenance" && op.Kind == "set" {
+	if op.Resource == "maintenance" && op.Kind == "set" {
 		r := &quoratev1.SetMaintenanceRequest{}
 		if err := unmarshal(op.Input, r); err != nil {
 			return fmt.Errorf("operation %d: %w", op.ID, err)
 		}
 		f.asked[r.GetRequestId()] = true
 	}
-	if op.Noun != "topology" {
+	if op.Resource != "topology" {
 		return nil
 	}
 	request, answer := &quoratev1.PublishTopologyRequest{}, &quoratev1.PublishTopologyResponse{}

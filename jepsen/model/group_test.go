@@ -15,18 +15,18 @@ func event(at time.Duration, text string) history.Mark {
 	return history.Mark{At: at, Kind: "event", Data: json.RawMessage(`{"watch":"w","event":` + text + `}`)}
 }
 
-func judged(t *testing.T, noun string, past history.History) Verdict {
+func judged(t *testing.T, resource string, past history.History) Verdict {
 	t.Helper()
 	verdicts, err := Check(past, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, v := range verdicts {
-		if v.Noun == noun {
+		if v.Resource == resource {
 			return v
 		}
 	}
-	t.Fatalf("nothing was judged of %s", noun)
+	t.Fatalf("nothing was judged of %s", resource)
 	return Verdict{}
 }
 

@@ -13,8 +13,8 @@ import (
 
 // leases are judged by set, since at most one server of a set may be mid-apply. Which generation is in force is not of this key: the model publishes one when an
 // answer shows that it was. What roll-outs begin and end is known by its events.
-func leases() noun {
-	return noun{name: "lease", keys: setsOf, read: readLease, begin: beginLeases, own: rollouts, view: viewLeases, dead: tooManyWindows}
+func leases() resource {
+	return resource{name: "lease", keys: setsOf, read: readLease, begin: beginLeases, own: rollouts, view: viewLeases, dead: tooManyWindows}
 }
 
 // setsOf is the set of a server, or all of them.
@@ -243,7 +243,7 @@ func rollouts(set string, h *facts) []*call {
 		key = standIn(key, late[name])
 		c := &call{windows: e.lease.GetWindows(), fits: func(o *logv1.Outcome) bool { return fsm.RefusalOf(o) == nil }}
 		c.from, c.to = h.during(e, 0)
-		c.op = &history.Op{ID: -1, Noun: "lease", Kind: "rollout", Key: set, Outcome: history.OK, Call: c.from, Return: c.to}
+		c.op = &history.Op{ID: -1, Resource: "lease", Kind: "rollout", Key: set, Outcome: history.OK, Call: c.from, Return: c.to}
 		id := fmt.Sprintf("event %d.%d", e.event.GetRevision(), e.event.GetSequence())
 		switch {
 		case e.began:

@@ -12,8 +12,8 @@ import (
 )
 
 // maintenances are judged by server: each is a register.
-func maintenances() noun {
-	return noun{
+func maintenances() resource {
+	return resource{
 		name: "maintenance", read: readMaintenance, own: withdrawals,
 		keys: func(op *history.Op, h *facts) []string {
 			if op.Kind == "list" {
@@ -111,7 +111,7 @@ func withdrawals(server string, h *facts) []*call {
 				SetMaintenance: &logv1.SetMaintenance{Server: server},
 			}},
 		}
-		c.op = &history.Op{ID: -1, Noun: "maintenance", Kind: "leave", Key: server, Outcome: history.OK, Call: c.from, Return: c.to}
+		c.op = &history.Op{ID: -1, Resource: "maintenance", Kind: "leave", Key: server, Outcome: history.OK, Call: c.from, Return: c.to}
 		calls = append(calls, c)
 	}
 	return calls

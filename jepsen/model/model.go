@@ -48,7 +48,7 @@ const (
 
 // Verdict is what became of one key.
 type Verdict struct {
-	Noun, Key string
+	Resource, Key string
 	// Ops is how many operations were judged, Unknown how many of them were writes of unknown fate.
 	Ops, Unknown int
 	Result       Result
@@ -109,8 +109,8 @@ func (c *call) pure() bool {
 	return c.look != nil || c.anyway || c.elsewhere || c.op.Outcome == history.Refused && (c.prepare == nil || c.timed)
 }
 
-// noun is how operations of one noun are read.
-type noun struct {
+// resource is how operations of one resource are read.
+type resource struct {
 	name string
 	// begin is the state before the first call.
 	begin func(key string, calls []*call, h *facts) (*fsm.State, error)
@@ -128,8 +128,10 @@ type noun struct {
 	view func(before string, s *fsm.State, accepted *logv1.Command) string
 }
 
-// nouns are those that have a model.
-func nouns() []noun { return []noun{topologies(), leases(), partitions(), maintenances(), settings()} }
+// resources are those that have a model.
+func resources() []resource {
+	return []resource{topologies(), leases(), partitions(), maintenances(), settings()}
+}
 
 // at is a state on the way.
 type at struct {
@@ -137,14 +139,14 @@ type at struct {
 	view  string
 }
 
-// Check judges every key of every noun, each for at most the given time.
+// Check judges every key of every resource, each for at most the given time.
 func Check(h history.History, limit time.Duration) ([]Verdict, error) {
 	known, err := gather(h)
 	if err != nil {
 		return nil, err
 	}
 	var verdicts []Verdict
-	for _, n := range nouns() {
+	for _, n := range resources() {
 		keys, err := n.calls(h, known)
 		if err != nil {
 			return nil, err
@@ -161,11 +163,11 @@ func Check(h history.History, limit time.Duration) ([]Verdict, error) {
 }
 
 // calls are those of each key.
-func (n noun) calls(h history.History, known *facts) (map[string][]*call, error) {
+func (n resource) calls(h history.History, known *facts) (map[string][]*call, error) {
 	calls := map[string][]*call{}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Noun != n.name || op.Outcome == history.Failed {
+		if op.Resource != n.name || op.Outcome == history.Failed {
 			continue
 		}
 		keys := []string{op.Key}
@@ -175,7 +177,7 @@ func (n noun) calls(h history.History, known *facts) (map[string][]*call, error)
 		for _, key := range keys {
 			c, err := n.read(op, key)
 			if err != nil {
-				return nil, fmt.Errorf("operation %d (%s %s of %s): %w", op.ID, op.Noun, op.Kind, op.Key, err)
+				return nil, fmt.Errorf("operation %d (%s %s of %s): %w", op.ID, op.Resource, op.Kind, op.Key, err)
 			}
 			if c != nil {
 				calls[key] = append(calls[key], c)
@@ -197,9 +199,9 @@ func newCall(op *history.Op, write bool) *call {
 	return c
 }
 
-func (n noun) check(key string, calls []*call, known *facts, limit time.Duration) (Verdict, error) {
+func (n resource) check(key string, calls []*call, known *facts, limit time.Duration) (Verdict, error) {
 	began := time.Now()
-	v := Verdict{Noun: n.name, Key: key, Ops: len(calls), Result: Holds}
+	v := Verdict{Resource: n.name, Key: key, Ops: len(calls), Result: Holds}
 	calls = thin(merge(calls))
 	if n.own != nil {
 		calls = append(calls, n.own(key, known)...)
@@ -231,7 +233,7 @@ func (n noun) check(key string, calls []*call, known *facts, limit time.Duration
 }
 
 // step lets a state answer a call.
-func (n noun) step(a at, c *call) (bool, at) {
+func (n resource) step(a at, c *call) (bool, at) {
 	if c.look != nil {
 		return c.look(a.state), a
 	}
@@ -268,7 +270,7 @@ func (n noun) step(a at, c *call) (bool, at) {
 }
 
 // explain finds the first return at which no order is left: what had happened until then can't have been, and until the return before it can.
-func (n noun) explain(first at, calls []*call, limit time.Duration, v *Verdict) {
+func (n resource) explain(first at, calls []*call, limit time.Duration, v *Verdict) {
 	returns := slices.Clone(calls)
 	slices.SortStableFunc(returns, func(a, b *call) int { return cmp.Compare(a.to, b.to) })
 	for len(returns) > 1 && returns[len(returns)-1].unknown() {

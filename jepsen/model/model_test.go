@@ -23,7 +23,7 @@ func h(t *testing.T, lines string) history.History {
 		if len(f) < 9 {
 			t.Fatalf("%q has %d fields", line, len(f))
 		}
-		op := history.Op{ID: len(found.Ops), Client: f[0], Noun: f[3], Kind: f[4], Key: f[5], Outcome: history.Outcome(f[6])}
+		op := history.Op{ID: len(found.Ops), Client: f[0], Resource: f[3], Kind: f[4], Key: f[5], Outcome: history.Outcome(f[6])}
 		for i, at := range []*time.Duration{&op.Call, &op.Return} {
 			if _, err := fmt.Sscan(f[1+i], (*int64)(at)); err != nil {
 				t.Fatalf("%q: %v", line, err)
@@ -45,7 +45,7 @@ const document = `{"sets":[{"id":"s","mode":"WARM","servers":[` +
 	`{"member":"m1","applicationUri":"urn:q:m1","endpointUrl":"opc.tcp://h1:4840","healthUrl":"http://h1:80/healthz","role":"Primary"},` +
 	`{"member":"m2","applicationUri":"urn:q:m2","endpointUrl":"opc.tcp://h2:4840","healthUrl":"http://h2:80/healthz","role":"Backup"}]}]}`
 
-// TestModels has, for each noun, histories that can have been and such that can't.
+// TestModels has, for each resource, histories that can have been and such that can't.
 func TestModels(t *testing.T) {
 	created := `c0 1 2 partition create p ok {"requestId":"r0","placement":"a"} {"epoch":"1"}` + "\n"
 	begun := created + `c1 10 20 partition begin p ok {"requestId":"r1","to":"b"} {"partition":{"epoch":"2","phase":"PARTITION_PHASE_DRAINING","placement":"a"}}` + "\n"
@@ -131,7 +131,7 @@ func TestModels(t *testing.T) {
 			for _, v := range verdicts {
 				ops += v.Ops
 				if v.Result != Holds {
-					got, text = v.Result, fmt.Sprintf("%s %s: %s (%v to %v, around %v)", v.Noun, v.Key, v.Text, v.From, v.Until, v.Around)
+					got, text = v.Result, fmt.Sprintf("%s %s: %s (%v to %v, around %v)", v.Resource, v.Key, v.Text, v.From, v.Until, v.Around)
 				}
 			}
 			if got != c.want || ops == 0 {

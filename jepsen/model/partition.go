@@ -15,8 +15,8 @@ import (
 )
 
 // partitions are judged one by one.
-func partitions() noun {
-	return noun{
+func partitions() resource {
+	return resource{
 		name: "partition", read: readPartition,
 		keys: func(op *history.Op, _ *facts) []string { return strings.Split(op.Key, ",") },
 		begin: func(string, []*call, *facts) (*fsm.State, error) {
@@ -181,8 +181,8 @@ func deletedElsewhere(s *fsm.State, epoch uint64) []*logv1.Entry {
 		return &logv1.Entry{Clock: uint64(s.Now() + 1), LeaderApplied: s.Revision(), Commands: commands}
 	}
 	add(&logv1.Command{Body: &logv1.Command_CreatePartitions{CreatePartitions: &logv1.CreatePartitions{Ids: []string{other}, Placement: "a"}}})
-	trial := s.Snapshot()
-	outcomes, _, err := trial.ApplyEntry(trial.Revision()+1, entry())
+	scratch := s.Snapshot()
+	outcomes, _, err := scratch.ApplyEntry(scratch.Revision()+1, entry())
 	if err != nil || outcomes[0].GetPartitionsMade().GetEpoch() >= epoch {
 		return nil
 	}

@@ -102,8 +102,8 @@ type world struct {
 
 // search is a way through the history.
 type search struct {
-	noun  noun
-	edges []edge
+	resource resource
+	edges    []edge
 	// least are the ceilings.
 	least []uint64
 	dead  func(*fsm.State) bool
@@ -135,8 +135,8 @@ type searched struct {
 }
 
 // search looks for an order, with so many worlds at first.
-func (n noun) search(first at, calls []*call, width int, limit time.Duration) searched {
-	s := &search{noun: n, edges: edges(calls), worlds: []world{{branch: &branch{at: first}}}, alike: map[string]int{}, width: width, deadline: time.Now().Add(limit)}
+func (n resource) search(first at, calls []*call, width int, limit time.Duration) searched {
+	s := &search{resource: n, edges: edges(calls), worlds: []world{{branch: &branch{at: first}}}, alike: map[string]int{}, width: width, deadline: time.Now().Add(limit)}
 	s.least = ceilings(s.edges)
 	if n.dead != nil {
 		s.dead = n.dead(calls)
@@ -202,7 +202,7 @@ func (s *search) begin(c *call) {
 
 // settle lets a call that changes nothing take effect, if its answer is right.
 func (s *search) settle(w *world, slot int) {
-	if ok, _ := s.noun.step(w.branch.at, s.slots[slot]); ok {
+	if ok, _ := s.resource.step(w.branch.at, s.slots[slot]); ok {
 		w.done = w.done.with(slot)
 	}
 }
@@ -295,10 +295,10 @@ func (s *search) follow(b *branch, c *call) *branch {
 	if known {
 		return next
 	}
-	if ok, to := s.noun.step(b.at, c); ok && (!c.optional() || to.view != b.view && (s.dead == nil || !s.dead(to.state))) {
+	if ok, to := s.resource.step(b.at, c); ok && (!c.optional() || to.view != b.view && (s.dead == nil || !s.dead(to.state))) {
 		next = &branch{at: to}
-		if s.noun.number != nil {
-			next.number = s.noun.number(to.state)
+		if s.resource.number != nil {
+			next.number = s.resource.number(to.state)
 		}
 	}
 	if s.kept < MaxKept {

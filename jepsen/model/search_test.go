@@ -21,7 +21,7 @@ import (
 )
 
 // whole is the verdict of porcupine on a whole history.
-func whole(n noun, first at, calls []*call) Result {
+func whole(n resource, first at, calls []*call) Result {
 	ops := make([]porcupine.Operation, len(calls))
 	for i, c := range calls {
 		ops[i] = porcupine.Operation{Input: c, Call: int64(c.from), Return: int64(c.to)}
@@ -52,7 +52,7 @@ type happening struct {
 
 // happen makes a history that can have been: some clients call one after the other, everything takes effect in the order of its moments, and of some writes nobody learns the fate, which
 // take effect much later or never.
-func happen(t testing.TB, n noun, random *rand.Rand, calls, clients int, ask asker) []history.Op {
+func happen(t testing.TB, n resource, random *rand.Rand, calls, clients int, ask asker) []history.Op {
 	t.Helper()
 	free := make([]time.Duration, clients)
 	all := make([]*happening, calls)
@@ -90,7 +90,7 @@ func happen(t testing.TB, n noun, random *rand.Rand, calls, clients int, ask ask
 }
 
 // answered lets a state answer an operation.
-func answered(t testing.TB, n noun, s *fsm.State, op *history.Op) {
+func answered(t testing.TB, n resource, s *fsm.State, op *history.Op) {
 	t.Helper()
 	if op.Kind == "get" {
 		p := s.Resolve(op.Key)
@@ -126,7 +126,7 @@ func answered(t testing.TB, n noun, s *fsm.State, op *history.Op) {
 	}
 	op.Outcome = history.OK
 	switch {
-	case op.Noun == "maintenance":
+	case op.Resource == "maintenance":
 		op.Output = encoded(t, &quoratev1.SetMaintenanceResponse{Maintenance: outcomes[0].GetMaintenance()})
 	case op.Kind == "create":
 		op.Output = encoded(t, &quoratev1.CreatePartitionsResponse{Epoch: outcomes[0].GetPartitionsMade().GetEpoch()})
@@ -149,7 +149,7 @@ type asker func(*rand.Rand) history.Op
 
 // asking is what clients ask of a partition: about half name an epoch, which is often wrong.
 func asking(random *rand.Rand) history.Op {
-	op := history.Op{Noun: "partition", Key: "p"}
+	op := history.Op{Resource: "partition", Key: "p"}
 	request := fmt.Sprintf(`"requestId":"r%d"`, random.Uint64())
 	if random.IntN(2) == 0 {
 		request += fmt.Sprintf(`,"expectedEpoch":"%d"`, 1+random.IntN(6))
@@ -193,7 +193,7 @@ func seldom(ask asker, one int) asker {
 
 // declaring is what clients ask of a server's maintenance: nothing in it has a number.
 func declaring(random *rand.Rand) history.Op {
-	op := history.Op{Noun: "maintenance", Key: "p", Kind: "list"}
+	op := history.Op{Resource: "maintenance", Key: "p", Kind: "list"}
 	if random.IntN(2) == 0 {
 		op.Kind = "set"
 		op.Input = json.RawMessage(fmt.Sprintf(`{"requestId":"r%d","server":"p","active":%t,"reason":"%c"}`, random.Uint64(), random.IntN(3) > 0, 'a'+rune(random.IntN(2))))
@@ -219,7 +219,7 @@ func corrupt(random *rand.Rand, ops []history.Op) {
 }
 
 // both are the verdict of the search and that of porcupine: the latter on all calls, those too that say nothing new, and with no end to what is of unknown fate.
-func both(t testing.TB, n noun, ops []history.Op, width int) (found searched, reference Result) {
+func both(t testing.TB, n resource, ops []history.Op, width int) (found searched, reference Result) {
 	t.Helper()
 	read := func() []*call {
 		var calls []*call
@@ -249,19 +249,19 @@ func both(t testing.TB, n noun, ops []history.Op, width int) (found searched, re
 func TestSearchIsAsWhole(t *testing.T) {
 	const rounds = 1500
 	for _, n := range []struct {
-		noun noun
-		ask  asker
+		resource resource
+		ask      asker
 	}{{partitions(), asking}, {maintenances(), declaring}} {
-		t.Run(n.noun.name, func(t *testing.T) {
+		t.Run(n.resource.name, func(t *testing.T) {
 			count := map[Result]int{}
 			for seed := range uint64(rounds) {
 				random := rand.New(rand.NewPCG(seed, 1))
-				ops := happen(t, n.noun, random, 4+random.IntN(16), 1+random.IntN(5), n.ask)
+				ops := happen(t, n.resource, random, 4+random.IntN(16), 1+random.IntN(5), n.ask)
 				wrong := seed%3 > 0
 				for range 3 * (seed % 3) {
 					corrupt(random, ops)
 				}
-				got, want := both(t, n.noun, ops, 1+random.IntN(narrow))
+				got, want := both(t, n.resource, ops, 1+random.IntN(narrow))
 				if count[want]++; got.result != want || !wrong && want != Holds {
 					for _, op := range ops {
 						t.Logf("%s %d-%d %s %s %s %s %s", op.Client, op.Call, op.Return, op.Kind, op.Outcome, op.Input, op.Output, op.Error)
@@ -278,7 +278,7 @@ func TestSearchIsAsWhole(t *testing.T) {
 }
 
 // alone is the verdict on one key by the search alone.
-func alone(t testing.TB, n noun, ops []history.Op) Verdict {
+func alone(t testing.TB, n resource, ops []history.Op) Verdict {
 	t.Helper()
 	var calls []*call
 	for i := range ops {
@@ -300,7 +300,7 @@ func alone(t testing.TB, n noun, ops []history.Op) Verdict {
 
 // declare and look are operations on the maintenance of a server.
 func declare(id int, call, end time.Duration, outcome history.Outcome, reason string) history.Op {
-	op := history.Op{ID: id, Noun: "maintenance", Kind: "set", Key: "p", Call: call, Return: end, Outcome: outcome}
+	op := history.Op{ID: id, Resource: "maintenance", Kind: "set", Key: "p", Call: call, Return: end, Outcome: outcome}
 	op.Input = json.RawMessage(fmt.Sprintf(`{"requestId":"r%d","server":"p","active":true,"reason":%q}`, id, reason))
 	if outcome == history.OK {
 		op.Output = json.RawMessage(fmt.Sprintf(`{"maintenance":{"server":"p","active":true,"reason":%q}}`, reason))
@@ -310,7 +310,7 @@ func declare(id int, call, end time.Duration, outcome history.Outcome, reason st
 
 func look(id int, call, end time.Duration, reason string) history.Op {
 	return history.Op{
-		ID: id, Noun: "maintenance", Kind: "list", Key: "p", Call: call, Return: end, Outcome: history.OK, Input: json.RawMessage(`{}`),
+		ID: id, Resource: "maintenance", Kind: "list", Key: "p", Call: call, Return: end, Outcome: history.OK, Input: json.RawMessage(`{}`),
 		Output: json.RawMessage(fmt.Sprintf(`{"maintenance":[{"server":"p","active":true,"reason":%q}]}`, reason)),
 	}
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // settings are those of partitions: one key.
-func settings() noun {
-	return noun{
+func settings() resource {
+	return resource{
 		name: "settings", read: readSettings,
 		begin: func(string, []*call, *facts) (*fsm.State, error) { return fsm.New(), nil },
 		view:  func(_ string, s *fsm.State, _ *logv1.Command) string { return fmt.Sprint(s.PartitionSettings()) },

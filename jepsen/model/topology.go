@@ -14,8 +14,8 @@ import (
 )
 
 // topologies are one key: the generations.
-func topologies() noun {
-	return noun{
+func topologies() resource {
+	return resource{
 		name: "topology", read: readTopology, own: swaps,
 		begin: func(_ string, _ []*call, h *facts) (*fsm.State, error) {
 			s := fsm.New()
@@ -135,7 +135,7 @@ func swaps(_ string, h *facts) []*call {
 				return g.GetNumber() == number && g.GetDigest() == s.generation.GetDigest()
 			},
 		}
-		c.op = &history.Op{ID: -1, Noun: "topology", Kind: "swap", Key: "topology", Outcome: history.OK, Call: c.from, Return: c.to}
+		c.op = &history.Op{ID: -1, Resource: "topology", Kind: "swap", Key: "topology", Outcome: history.OK, Call: c.from, Return: c.to}
 		calls = append(calls, c)
 	}
 	return calls

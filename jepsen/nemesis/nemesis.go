@@ -33,9 +33,9 @@ type Group interface {
 	Remove(ctx context.Context, id string) error
 	// Replace makes a learner of a member that lost its disk.
 	Replace(ctx context.Context, id string) error
-	// Revision is that of the group now, and KnownRevision how far a witness knows a member to have been.
+	// Revision is that of the group now, and KnownRevision how far an observer knows a member to have been.
 	Revision(ctx context.Context) (uint64, error)
-	KnownRevision(ctx context.Context, witness, member string) (uint64, error)
+	KnownRevision(ctx context.Context, observer, member string) (uint64, error)
 	// WaitsFor is what a member says that it waits for.
 	WaitsFor(ctx context.Context, member string) (string, error)
 	// Metric reads one series of a member, by its name with labels; 0 if it has none.

@@ -29,11 +29,11 @@ func madeUp(ops int) history.History {
 			continue
 		}
 		op := history.Op{
-			ID: i, Client: fmt.Sprint("c", i%200), Member: "m1", Noun: "partition", Kind: "begin", Key: "p", Call: at, Return: at + time.Millisecond, Outcome: history.OK,
+			ID: i, Client: fmt.Sprint("c", i%200), Member: "m1", Resource: "partition", Kind: "begin", Key: "p", Call: at, Return: at + time.Millisecond, Outcome: history.OK,
 			Input: json.RawMessage(`{"note":"<script>alert(1)</script>"}`), Output: json.RawMessage(`{}`),
 		}
 		if i%5 == 0 {
-			op.Noun, op.Kind, op.Output = "level", "read", json.RawMessage(`{"level":255}`)
+			op.Resource, op.Kind, op.Output = "level", "read", json.RawMessage(`{"level":255}`)
 		}
 		h.Ops = append(h.Ops, op)
 	}
@@ -83,7 +83,7 @@ func TestReportTells(t *testing.T) {
 			t.Errorf("the page has %q: it must need nothing else", never)
 		}
 	}
-	if s.Passed || s.Seed != 7 || s.Leaders != 2 || len(s.Faults) != 1 || s.Faults[0].Seen != 1 || s.Faults[0].Unavailable <= 0 || s.Operations == 0 || len(s.Nouns) != 2 {
+	if s.Passed || s.Seed != 7 || s.Leaders != 2 || len(s.Faults) != 1 || s.Faults[0].Seen != 1 || s.Faults[0].Unavailable <= 0 || s.Operations == 0 || len(s.Resources) != 2 {
 		t.Errorf("%+v", s)
 	}
 }

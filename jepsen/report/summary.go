@@ -20,15 +20,15 @@ type Summary struct {
 	Members    []string           `json:"members"`
 	Length     time.Duration      `json:"length"`
 	Operations int                `json:"operations"`
-	Nouns      []Noun             `json:"nouns"`
+	Resources  []Resource         `json:"nouns"`
 	Faults     []Fault            `json:"faults"`
 	Leaders    int                `json:"leaderChanges"`
 	Verdicts   []validate.Verdict `json:"verdicts"`
 	Samples    []Sample           `json:"samples"`
 }
 
-// Noun counts the operations of one noun and kind by their outcome.
-type Noun struct {
+// Resource counts the operations of one resource and kind by their outcome.
+type Resource struct {
 	Name    string        `json:"name"`
 	OK      int           `json:"ok"`
 	Refused int           `json:"refused"`
@@ -98,19 +98,19 @@ func summarise(h history.History, verdicts []validate.Verdict) *Summary {
 	for _, name := range sorted(samples) {
 		s.Samples = append(s.Samples, *samples[name])
 	}
-	s.Nouns = count(h)
+	s.Resources = count(h)
 	s.Faults = faults(h)
 	return s
 }
 
-func count(h history.History) []Noun {
-	nouns := map[string]*Noun{}
+func count(h history.History) []Resource {
+	resources := map[string]*Resource{}
 	for _, op := range h.Ops {
-		name := op.Noun + " " + op.Kind
-		n := nouns[name]
+		name := op.Resource + " " + op.Kind
+		n := resources[name]
 		if n == nil {
-			n = &Noun{Name: name}
-			nouns[name] = n
+			n = &Resource{Name: name}
+			resources[name] = n
 		}
 		switch op.Outcome {
 		case history.OK:
@@ -124,9 +124,9 @@ func count(h history.History) []Noun {
 		}
 		n.Longest = max(n.Longest, op.Return-op.Call)
 	}
-	var list []Noun
-	for _, name := range sorted(nouns) {
-		list = append(list, *nouns[name])
+	var list []Resource
+	for _, name := range sorted(resources) {
+		list = append(list, *resources[name])
 	}
 	return list
 }

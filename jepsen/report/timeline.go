@@ -163,7 +163,7 @@ func (d *drawing) levels(h history.History) {
 	const unread = -1
 	found := map[string]*[bins]int{}
 	for _, op := range h.Ops {
-		if op.Noun != "level" || op.Return < d.from || op.Call > d.from+d.length {
+		if op.Resource != "level" || op.Return < d.from || op.Call > d.from+d.length {
 			continue
 		}
 		if found[op.Key] == nil {
@@ -225,7 +225,7 @@ func (d *drawing) rate(h history.History) {
 	var counts [4][bins]int
 	most := 1
 	for _, op := range h.Ops {
-		if op.Return == 0 || op.Noun == "level" {
+		if op.Return == 0 || op.Resource == "level" {
 			continue
 		}
 		counts[severity(op.Outcome)][d.bin(op.Return)]++

@@ -149,7 +149,7 @@ func (w *window) draw(near history.History, involved map[int]bool, p validate.Pr
 			if involved[op.ID] {
 				class += " involved"
 			}
-			d.box(class, op.Call, until, fmt.Sprintf("%d: %s %s of %s at %s: %s %s", op.ID, op.Noun, op.Kind, op.Key, op.Member, op.Outcome, op.Was()))
+			d.box(class, op.Call, until, fmt.Sprintf("%d: %s %s of %s at %s: %s %s", op.ID, op.Resource, op.Kind, op.Key, op.Member, op.Outcome, op.Was()))
 		}
 		d.y += lane
 	}

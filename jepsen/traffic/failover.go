@@ -17,7 +17,7 @@ import (
 
 const (
 	// FailoverBudget is how long a consumer may be without values while some server of the set is usable: SessionTimeout + 3 × KeepAliveInterval
-	// (redundancy.md §8), with the times that the client asks for.
+	// (docs/redundancy.md), with the times that the client asks for.
 	FailoverBudget = 16 * time.Second
 	// failoverGap is from which time without a value on that is noted.
 	failoverGap = time.Second
@@ -58,7 +58,7 @@ func follow(ctx context.Context, e *Env, member, url, mode string) error {
 	if err != nil {
 		return err
 	}
-	op := e.Log.Begin(history.Op{Client: "failover", Member: member, Noun: "failover", Kind: "follow", Key: member}, map[string]string{"mode": mode, "endpoint": url})
+	op := e.Log.Begin(history.Op{Client: "failover", Member: member, Resource: "failover", Kind: "follow", Key: member}, map[string]string{"mode": mode, "endpoint": url})
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("failover client: %w", err)
 	}

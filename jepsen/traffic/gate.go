@@ -97,7 +97,7 @@ func enter(ctx context.Context, e *Env, name, instance string, r *rand.Rand, gat
 	id := pick(r, e.partitions...)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readLimit)
 	defer cancel()
-	op := e.Log.Begin(history.Op{Client: name, Noun: "partition", Kind: "gate", Key: id}, entering{instance})
+	op := e.Log.Begin(history.Op{Client: name, Resource: "partition", Kind: "gate", Key: id}, entering{instance})
 	pass, err := gate.Enter(ctx, id)
 	var cutover *client.CutoverError
 	var unknown *client.UnknownPartitionError

@@ -71,7 +71,7 @@ func keepHolding(ctx context.Context, e *Env, client, server string) error {
 func ownKey(server string) string { return leaseReason + "-" + server }
 
 func leaseOp(client, kind, server string) history.Op {
-	return history.Op{Client: client, Noun: "lease", Kind: kind, Key: server}
+	return history.Op{Client: client, Resource: "lease", Kind: kind, Key: server}
 }
 
 func beginLease(ctx context.Context, e *Env, client, server, key string) error {

@@ -80,7 +80,7 @@ func (o *observer) read(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), levelLimit)
 	defer cancel()
-	op := o.env.Log.Begin(history.Op{Client: o.client, Member: o.member.ID, Noun: "level", Kind: "read", Key: o.member.ID}, nil)
+	op := o.env.Log.Begin(history.Op{Client: o.client, Member: o.member.ID, Resource: "level", Kind: "read", Key: o.member.ID}, nil)
 	resp, err := o.conn.Read(ctx, &ua.ReadRequest{
 		TimestampsToReturn: ua.TimestampsToReturnBoth,
 		NodesToRead:        []*ua.ReadValueID{{NodeID: ua.NewNumericNodeID(0, id.Server_ServiceLevel), AttributeID: ua.AttributeIDValue}},

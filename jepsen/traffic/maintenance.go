@@ -37,7 +37,7 @@ func keepMaintaining(ctx context.Context, e *Env, client string) error {
 }
 
 func setMaintenance(ctx context.Context, e *Env, client, server string, active bool) error {
-	_, _, err := call(ctx, e, history.Op{Client: client, Noun: "maintenance", Kind: "set", Key: server},
+	_, _, err := call(ctx, e, history.Op{Client: client, Resource: "maintenance", Kind: "set", Key: server},
 		&quoratev1.SetMaintenanceRequest{Server: server, Active: active, Reason: "chaos"}, e.Group.Maintenance().SetMaintenance)
 	if refusal(err) != "" {
 		return nil // The server is in no topology now.
@@ -46,7 +46,7 @@ func setMaintenance(ctx context.Context, e *Env, client, server string, active b
 }
 
 func maintenanceList(client, member string) history.Op {
-	return history.Op{Client: client, Member: member, Noun: "maintenance", Kind: "list", Key: "all"}
+	return history.Op{Client: client, Member: member, Resource: "maintenance", Kind: "list", Key: "all"}
 }
 
 func keepListingMaintenance(ctx context.Context, e *Env, client, member string) error {

@@ -113,7 +113,7 @@ type digest struct {
 }
 
 func readDigest(ctx context.Context, e *Env, as, id string) error {
-	op := e.Log.Begin(history.Op{Client: as, Member: id, Noun: "digest", Kind: "get", Key: id}, nil)
+	op := e.Log.Begin(history.Op{Client: as, Member: id, Resource: "digest", Kind: "get", Key: id}, nil)
 	m, err := listed(ctx, e.At[id], id)
 	if err != nil {
 		e.Log.End(op, history.Failed, nil, explain(err))
@@ -314,8 +314,8 @@ func (g *Group) Replace(ctx context.Context, id string) error {
 func (g *Group) Revision(ctx context.Context) (uint64, error) { return firstRevision(ctx, g.env) }
 
 // KnownRevision implements nemesis.Group.
-func (g *Group) KnownRevision(ctx context.Context, witness, member string) (uint64, error) {
-	m, err := listed(ctx, g.env.At[witness], member)
+func (g *Group) KnownRevision(ctx context.Context, observer, member string) (uint64, error) {
+	m, err := listed(ctx, g.env.At[observer], member)
 	return m.GetKnownRevision(), err
 }
 
@@ -347,7 +347,7 @@ func (g *Group) CommandVersion(ctx context.Context, member string) (uint32, erro
 	return 0, nil
 }
 
-// Lags implements nemesis.Group: partitions are the newest noun, and there is none of this name.
+// Lags implements nemesis.Group: partitions are the newest resource, and there is none of this name.
 func (g *Group) Lags(ctx context.Context, member string, version uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()

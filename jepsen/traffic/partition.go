@@ -42,7 +42,7 @@ func partitions() Workload {
 }
 
 func partitionOp(client, member, kind, partition string) history.Op {
-	return history.Op{Client: client, Member: member, Noun: "partition", Kind: kind, Key: partition}
+	return history.Op{Client: client, Member: member, Resource: "partition", Kind: kind, Key: partition}
 }
 
 // setUpPartitions makes the partitions. Until every member has announced itself, partitions are not yet supported, so that may have to be tried again.
@@ -51,7 +51,7 @@ func setUpPartitions(ctx context.Context, e *Env) error {
 		DrainBarrier: durationpb.New(Barrier), MinDrainBarrier: durationpb.New(MinBarrier), EarlyFloor: durationpb.New(earlyFloor), GateTtl: durationpb.New(GateTTL),
 	}
 	for {
-		_, _, err := call(ctx, e, history.Op{Client: "setup", Noun: "settings", Kind: "set", Key: "settings"},
+		_, _, err := call(ctx, e, history.Op{Client: "setup", Resource: "settings", Kind: "set", Key: "settings"},
 			&quoratev1.SetPartitionSettingsRequest{Settings: settings}, e.Group.Partitions().SetPartitionSettings)
 		if err == nil {
 			break
@@ -88,7 +88,7 @@ func keepSetting(ctx context.Context, e *Env, name string) error {
 	r := e.random(name)
 	for Rest(ctx, between(r, 2*time.Second, 8*time.Second)) {
 		c, member := e.where(r)
-		op := history.Op{Client: name, Member: member, Noun: "settings", Kind: "set", Key: "settings"}
+		op := history.Op{Client: name, Member: member, Resource: "settings", Kind: "set", Key: "settings"}
 		_, _, _ = call(ctx, e, op, &quoratev1.SetPartitionSettingsRequest{Settings: &quoratev1.PartitionSettings{
 			DrainBarrier: durationpb.New(between(r, MinBarrier, 2*MinBarrier)), GateTtl: durationpb.New(between(r, GateTTL/2, 2*GateTTL)),
 		}}, c.Partitions().SetPartitionSettings)
@@ -305,7 +305,7 @@ func finalPartitions(ctx context.Context, e *Env, as string) error {
 			return err
 		}
 	}
-	_, _, err := call(ctx, e, history.Op{Client: as, Noun: "settings", Kind: "get", Key: "settings"},
+	_, _, err := call(ctx, e, history.Op{Client: as, Resource: "settings", Kind: "get", Key: "settings"},
 		&quoratev1.GetPartitionSettingsRequest{}, e.Group.Partitions().GetPartitionSettings)
 	if err != nil {
 		return fmt.Errorf("get the settings: %w", err)

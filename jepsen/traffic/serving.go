@@ -30,7 +30,7 @@ func runServing(ctx context.Context, e *Env) error {
 }
 
 func servingList(client, member string) history.Op {
-	return history.Op{Client: client, Member: member, Noun: "serving", Kind: "list", Key: "all"}
+	return history.Op{Client: client, Member: member, Resource: "serving", Kind: "list", Key: "all"}
 }
 
 func finalServing(ctx context.Context, e *Env, as string) error {

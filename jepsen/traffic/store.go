@@ -9,7 +9,7 @@ import (
 	"quorate/jepsen/history"
 )
 
-// WriteLimit is how long a write may last, counted from when its gate check was called: no drain barrier is shorter (partitions.md §2).
+// WriteLimit is how long a write may last, counted from when its gate check was called: no drain barrier is shorter.
 const WriteLimit = 1800 * time.Millisecond
 
 // landMargin is what a slow write leaves of that, so that most land though the machine is busy.
@@ -60,7 +60,7 @@ func (s *stores) write(r *rand.Rand, check *history.Op, partition, placement str
 			<-s.slots
 		}()
 		Rest(context.Background(), due-s.log.Since())
-		op := s.log.Begin(history.Op{Client: "store-" + placement, Noun: "partition", Kind: "land", Key: partition}, landing{check.ID, epoch, check.Call})
+		op := s.log.Begin(history.Op{Client: "store-" + placement, Resource: "partition", Kind: "land", Key: partition}, landing{check.ID, epoch, check.Call})
 		// The moment of the call is that of the landing: it is decided by it alone, however late the rest is written down.
 		outcome := history.OK
 		if op.Call > check.Call+WriteLimit {

@@ -72,7 +72,7 @@ func (s *shape) saw(generation uint64) {
 }
 
 // document makes a topology of the members that are there; nil if none is. Now and then another server is Primary, and policies change. No policy ever exempts
-// a set from having at most one Healthy server (redundancy.md §2).
+// a set from having at most one Healthy server (docs/redundancy.md).
 func (s *shape) document(r *rand.Rand) *quoratev1.Topology {
 	members := s.present()
 	if len(members) == 0 {
@@ -133,7 +133,7 @@ func setUpTopology(ctx context.Context, e *Env) error {
 }
 
 func topologyOp(client, member, kind string) history.Op {
-	return history.Op{Client: client, Member: member, Noun: "topology", Kind: kind, Key: "topology"}
+	return history.Op{Client: client, Member: member, Resource: "topology", Kind: kind, Key: "topology"}
 }
 
 var errNoMember = errors.New("no member may be in a topology")
@@ -224,7 +224,7 @@ func keepReadingTopology(ctx context.Context, e *Env, client, member string) err
 			_, _, _ = call(ctx, e, topologyOp(client, member, "get"),
 				&quoratev1.GetTopologyRequest{Read: someRead(r), Generation: 1 + r.Uint64N(current)}, e.At[member].Topology().GetTopology)
 		case r.IntN(4) == 0:
-			_, _, _ = call(ctx, e, history.Op{Client: client, Member: member, Noun: "apply", Kind: "get", Key: "topology"},
+			_, _, _ = call(ctx, e, history.Op{Client: client, Member: member, Resource: "apply", Kind: "get", Key: "topology"},
 				&quoratev1.GetApplyStatusRequest{Read: someRead(r)}, e.At[member].Applies().GetApplyStatus)
 		default:
 			_, _ = getTopology(ctx, e, client, member, someRead(r))

@@ -21,7 +21,7 @@ const (
 	readLimit   = 3 * time.Second
 )
 
-// Workload is the traffic of one noun.
+// Workload is the traffic of one resource.
 type Workload struct {
 	Name string
 	// Setup makes what the workload needs, before anything is broken.

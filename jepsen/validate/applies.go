@@ -74,7 +74,7 @@ func (r *record) judgeAbandoned(v *Verdict, s *sighting, l *quoratev1.ApplyLease
 	}
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		if op.Noun != "lease" || op.Kind != "begin" || op.Outcome != history.OK {
+		if op.Resource != "lease" || op.Kind != "begin" || op.Outcome != history.OK {
 			continue
 		}
 		answer := &quoratev1.BeginLeaseResponse{}
@@ -89,7 +89,7 @@ func (r *record) judgeLeaseLists(v *Verdict) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.ListLeasesResponse{}
-		if op.Noun != "lease" || op.Kind != "list" || !v.answered(op, answer) {
+		if op.Resource != "lease" || op.Kind != "list" || !v.answered(op, answer) {
 			continue
 		}
 		v.Checked++
@@ -120,7 +120,7 @@ type hold struct {
 func (r *record) judgeHeld(v *Verdict) {
 	ends := map[string][]time.Duration{}
 	for i := range r.Ops {
-		if op := &r.Ops[i]; op.Noun == "lease" && op.Kind == "end" {
+		if op := &r.Ops[i]; op.Resource == "lease" && op.Kind == "end" {
 			request := &quoratev1.EndLeaseRequest{}
 			if decode(op.Input, request) == nil {
 				ends[request.GetServer()] = append(ends[request.GetServer()], op.Call)
@@ -139,7 +139,7 @@ func (r *record) judgeHeld(v *Verdict) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.BeginLeaseResponse{}
-		if op.Noun != "lease" || op.Kind != "begin" || !v.answered(op, answer) {
+		if op.Resource != "lease" || op.Kind != "begin" || !v.answered(op, answer) {
 			continue
 		}
 		l := answer.GetLease()

@@ -24,10 +24,10 @@ func durability() check {
 }
 
 // final returns the last reads.
-func (r *record) final(noun, kind string) []*history.Op {
+func (r *record) final(resource, kind string) []*history.Op {
 	var found []*history.Op
 	for i := range r.Ops {
-		if op := &r.Ops[i]; op.Client == "final" && op.Noun == noun && op.Kind == kind && op.Outcome == history.OK {
+		if op := &r.Ops[i]; op.Client == "final" && op.Resource == resource && op.Kind == kind && op.Outcome == history.OK {
 			found = append(found, op)
 		}
 	}
@@ -44,7 +44,7 @@ func judgeDigests(v *Verdict, r *record) {
 	pairs := 0
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		if op.Noun != "digest" || op.Outcome != history.OK {
+		if op.Resource != "digest" || op.Outcome != history.OK {
 			continue
 		}
 		var out struct {
@@ -101,7 +101,7 @@ func judgeKeptGenerations(v *Verdict, r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.PublishTopologyResponse{}
-		if op.Noun != "topology" || op.Kind != "publish" && op.Kind != "rollback" || !v.answered(op, answer) {
+		if op.Resource != "topology" || op.Kind != "publish" && op.Kind != "rollback" || !v.answered(op, answer) {
 			continue
 		}
 		g := answer.GetGeneration()
@@ -127,7 +127,7 @@ func judgeKeptPartitions(v *Verdict, r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.AbortMigrationResponse{}
-		if op.Noun != "partition" || op.Client == "final" || last[op.Key] == nil {
+		if op.Resource != "partition" || op.Client == "final" || last[op.Key] == nil {
 			continue
 		}
 		switch op.Kind {
@@ -171,7 +171,7 @@ func judgeKeptLeases(v *Verdict, r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.BeginLeaseResponse{}
-		if op.Noun != "lease" || op.Kind != "begin" || !v.answered(op, answer) {
+		if op.Resource != "lease" || op.Kind != "begin" || !v.answered(op, answer) {
 			continue
 		}
 		l := answer.GetLease()

@@ -63,7 +63,7 @@ func (r *record) serversUp() []interval {
 	}
 	failed := map[string][]time.Duration{}
 	for i := range r.Ops {
-		if op := &r.Ops[i]; op.Noun == "level" && op.Outcome != history.OK {
+		if op := &r.Ops[i]; op.Resource == "level" && op.Outcome != history.OK {
 			failed[op.Key] = append(failed[op.Key], op.Call)
 		}
 	}

@@ -68,7 +68,7 @@ func (r *record) accepted(v *Verdict, digests *digestBook) []accepted {
 	var found []accepted
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		if op.Noun != "topology" {
+		if op.Resource != "topology" {
 			continue
 		}
 		switch op.Kind {

@@ -52,7 +52,7 @@ func (r *record) looks(v *Verdict) []look {
 	var found []look
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		if op.Noun != "level" || op.Outcome != history.OK {
+		if op.Resource != "level" || op.Outcome != history.OK {
 			continue
 		}
 		var out struct {

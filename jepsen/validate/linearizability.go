@@ -24,9 +24,9 @@ func linearizability() check {
 				v.Checked += k.Ops
 				switch k.Result {
 				case model.Broken:
-					v.problem(k.From, k.Until, append([]int{k.Op.ID}, k.Around...), "%s %s: %s", k.Noun, k.Key, k.Text)
+					v.problem(k.From, k.Until, append([]int{k.Op.ID}, k.Around...), "%s %s: %s", k.Resource, k.Key, k.Text)
 				case model.Undecided:
-					v.Undecided = append(v.Undecided, fmt.Sprintf("%s %s: %s", k.Noun, k.Key, k.Text))
+					v.Undecided = append(v.Undecided, fmt.Sprintf("%s %s: %s", k.Resource, k.Key, k.Text))
 				}
 			}
 		},

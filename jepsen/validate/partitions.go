@@ -119,7 +119,7 @@ func (l *ledger) see(partition string, epoch uint64, phase quoratev1.PartitionPh
 func (l *ledger) gather(r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		if op.Noun != "partition" {
+		if op.Resource != "partition" {
 			continue
 		}
 		switch op.Kind {
@@ -333,7 +333,7 @@ func (l *ledger) judgeBarriers(r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.CutoverMigrationResponse{}
-		if op.Noun != "partition" || op.Kind != "cutover" || !l.v.answered(op, answer) {
+		if op.Resource != "partition" || op.Kind != "cutover" || !l.v.answered(op, answer) {
 			continue
 		}
 		if cutovers[op.Key] == nil {
@@ -345,7 +345,7 @@ func (l *ledger) judgeBarriers(r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.CompleteMigrationResponse{}
-		if op.Noun != "partition" || op.Kind != "complete" || !l.v.answered(op, answer) || answer.GetEarly() {
+		if op.Resource != "partition" || op.Kind != "complete" || !l.v.answered(op, answer) || answer.GetEarly() {
 			continue
 		}
 		c, ok := cutovers[op.Key][answer.GetPartition().GetEpoch()-1]
@@ -364,7 +364,7 @@ func (l *ledger) judgeAborts(r *record) {
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		answer := &quoratev1.AbortMigrationResponse{}
-		if op.Noun != "partition" || op.Kind != "abort" || !l.v.answered(op, answer) {
+		if op.Resource != "partition" || op.Kind != "abort" || !l.v.answered(op, answer) {
 			continue
 		}
 		p := answer.GetPartition()

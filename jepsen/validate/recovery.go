@@ -7,7 +7,7 @@ import (
 	"quorate/jepsen/history"
 )
 
-// RecoveryLimit is how long after the last fault everything must work again (chaos.md, check 9).
+// RecoveryLimit is how long after the last fault everything must work again.
 const RecoveryLimit = 10 * time.Second
 
 // recovery is check 9.
@@ -29,7 +29,7 @@ func recovery() check {
 				// A refusal is an answer: the rules of the state are for the other checks.
 				if op.Outcome != history.OK && op.Outcome != history.Refused {
 					v.problem(op.Call, max(op.Call, op.Return), []int{op.ID}, "%s %s of %s by %s at %s is %s %v after the last fault has healed: %s",
-						op.Noun, op.Kind, op.Key, op.Client, op.Member, op.Outcome, op.Call-from, op.Error)
+						op.Resource, op.Kind, op.Key, op.Client, op.Member, op.Outcome, op.Call-from, op.Error)
 				}
 			}
 		},

@@ -58,7 +58,7 @@ func (v *Verdict) problem(from, until time.Duration, ops []int, format string, a
 	v.Problems = append(v.Problems, Problem{Text: fmt.Sprintf(format, args...), From: from, Until: max(from, until), Ops: ops})
 }
 
-// check is one of the nine.
+// check tests one claim against a history.
 type check struct {
 	name, claim string
 	// needs are the workloads of which any gives it something to look at; none means every run does.
@@ -66,7 +66,7 @@ type check struct {
 	judge func(r *record, v *Verdict)
 }
 
-// checks are in the order of chaos.md.
+// checks are in the order of the report.
 func checks() []check {
 	return []check{linearizability(), generations(), applies(), levels(), partitions(), watches(), durability(), failover(), recovery()}
 }
@@ -149,7 +149,7 @@ func newRecord(h history.History) (*record, error) {
 	}
 	r.uniqueEvents()
 	for i := range h.Ops {
-		if op := &h.Ops[i]; op.Noun == "topology" && op.Kind == "publish" {
+		if op := &h.Ops[i]; op.Resource == "topology" && op.Kind == "publish" {
 			request := &quoratev1.PublishTopologyRequest{}
 			if err := decode(op.Input, request); err != nil {
 				return nil, fmt.Errorf("operation %d: %w", op.ID, err)
@@ -160,7 +160,7 @@ func newRecord(h history.History) (*record, error) {
 	return r, nil
 }
 
-// learn keeps which servers are in which set, and which sets their policy exempts (redundancy.md §2).
+// learn keeps which servers are in which set, and which sets their policy exempts.
 func (r *record) learn(t *quoratev1.Topology) {
 	for _, set := range t.GetSets() {
 		for _, server := range set.GetServers() {

@@ -12,7 +12,7 @@ import (
 
 // past makes a history of lines, in milliseconds:
 //
-//	op client call return noun kind key outcome input output
+//	op client call return resource kind key outcome input output
 //	mark at kind text member data
 //
 // "-" is nothing. The output of what was refused is its reason, with the details after a bar.
@@ -37,7 +37,7 @@ func past(t *testing.T, lines string) history.History {
 		switch {
 		case len(f) == 10 && f[0] == "op":
 			op := history.Op{
-				ID: len(h.Ops), Client: f[1], Call: ms(f[2]), Return: ms(f[3]), Noun: f[4], Kind: f[5], Key: f[6], Outcome: history.Outcome(f[7]), Input: some(f[8]),
+				ID: len(h.Ops), Client: f[1], Call: ms(f[2]), Return: ms(f[3]), Resource: f[4], Kind: f[5], Key: f[6], Outcome: history.Outcome(f[7]), Input: some(f[8]),
 			}
 			if op.Outcome == history.Refused {
 				reason, details, _ := strings.Cut(f[9], "|")

@@ -32,11 +32,11 @@ func judgeVersions(r *record, v *Verdict) {
 		}
 		for i := range r.Ops {
 			op := &r.Ops[i]
-			if op.Call < s.Seen || op.Return > s.Healing || !slices.Contains(newest[op.Noun], op.Kind) || op.Outcome == history.Unknown {
+			if op.Call < s.Seen || op.Return > s.Healing || !slices.Contains(newest[op.Resource], op.Kind) || op.Outcome == history.Unknown {
 				continue
 			}
 			if v.Checked++; op.Outcome == history.OK {
-				v.problem(op.Call, op.Return, []int{op.ID}, "%s %s of %s by %s took effect while %s was known not to know it", op.Noun, op.Kind, op.Key, op.Client, s.Members)
+				v.problem(op.Call, op.Return, []int{op.ID}, "%s %s of %s by %s took effect while %s was known not to know it", op.Resource, op.Kind, op.Key, op.Client, s.Members)
 			}
 		}
 	}

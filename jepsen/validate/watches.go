@@ -176,12 +176,12 @@ func changed(v *Verdict, op *history.Op) (revision uint64, request string) {
 		return 0, ""
 	}
 	switch {
-	case op.Noun == "topology" && (op.Kind == "publish" || op.Kind == "rollback"):
+	case op.Resource == "topology" && (op.Kind == "publish" || op.Kind == "rollback"):
 		answer := &quoratev1.PublishTopologyResponse{}
 		if v.answered(op, answer) {
 			return answer.GetGeneration().GetRevision(), asked.GetRequestId()
 		}
-	case op.Noun == "partition" && slices.Contains([]string{"set_placement", "begin", "cutover", "complete", "abort"}, op.Kind):
+	case op.Resource == "partition" && slices.Contains([]string{"set_placement", "begin", "cutover", "complete", "abort"}, op.Kind):
 		answer := &quoratev1.AbortMigrationResponse{}
 		if v.answered(op, answer) {
 			return answer.GetPartition().GetRevision(), asked.GetRequestId()

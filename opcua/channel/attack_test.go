@@ -15,7 +15,7 @@ import (
 )
 
 // TestIdleAndReset proves that neither an idle connection nor one that is reset
-// keeps others from being accepted (opcua.md §1).
+// keeps others from being accepted.
 func TestIdleAndReset(t *testing.T) {
 	_, addr := start(t, Config{}, &echo{})
 	dialRaw(t, addr)                     // says nothing

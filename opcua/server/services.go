@@ -22,7 +22,7 @@ type services struct {
 	space      *space.Space
 	engine     *engine
 	sessions   *sessions
-	door       door
+	admission  admission
 	signing    chan struct{} // holds one for each connection that is at a signature
 	methods    map[space.Key]method
 	ctx        context.Context // ends with the server
@@ -196,7 +196,7 @@ func (v *services) closed(ch secureChannel) {
 			v.close(s, endSubscriptions)
 			continue
 		}
-		s.pub.forsake(ch)
+		s.pub.dropChannel(ch)
 	}
 }
 

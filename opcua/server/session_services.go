@@ -193,7 +193,7 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 		return nil, ua.StatusBadSessionClosed
 	}
 	if left != nil {
-		s.pub.forsake(left)
+		s.pub.dropChannel(left)
 	}
 	if status := v.admitsSession(s); status != ua.StatusOK { // The user is an administrator no more, or the server was shut meanwhile.
 		v.close(s, endSubscriptions)

@@ -151,7 +151,7 @@ func (p *publisher) take(s *subscription, initialValues bool, result *ua.Transfe
 		return ua.StatusBadTooManySubscriptions
 	}
 	from.disown(s)
-	from.bury(s, ua.StatusGoodSubscriptionTransferred)
+	from.queueStatusChange(s, ua.StatusGoodSubscriptionTransferred)
 	from.serveEnded()
 	s.owner.Store(p)
 	p.subs[s.id] = s

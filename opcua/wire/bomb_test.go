@@ -66,7 +66,7 @@ const (
 )
 
 // TestBombs decodes what kills the decoder of ua, or would if it were larger
-// (opcua.md §1), and proves that it is refused with the right status and for
+// and proves that it is refused with the right status and for
 // next to no memory.
 func TestBombs(t *testing.T) {
 	const deep = 1_000_000

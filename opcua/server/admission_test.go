@@ -97,7 +97,7 @@ func TestSparePlacesAreForTheExempt(t *testing.T) {
 	})
 }
 
-// TestAdministratorsStay has an administrator's session outlive the closing of the door, and a move to another channel, but no change to a user who is none.
+// TestAdministratorsStay has an administrator's session outlive Shut, and a move to another channel, but no change to a user who is none.
 func TestAdministratorsStay(t *testing.T) {
 	inBubble(t, Limits{}, func(t *testing.T, r *rig) {
 		who := Identity{Name: "ada", Role: RoleAdministrator}
@@ -121,7 +121,7 @@ func TestAdministratorsStay(t *testing.T) {
 	})
 }
 
-// TestSessionsThatComeWhileItIsShut makes sessions while the door moves: none is left, whichever came first.
+// TestSessionsThatComeWhileItIsShut makes sessions during Shut and Open: none is left, whichever came first.
 func TestSessionsThatComeWhileItIsShut(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.v.shutdown()

@@ -24,7 +24,7 @@ type publisher struct {
 	signs  uint64          // counts Publish requests, of which each keeps all subscriptions alive
 	parked []parkedPublish // oldest first
 	late   []*subscription // that wait for a Publish request, the longest waiting first; if there are any, nothing is parked
-	ended  []obituary      // not yet told to the client, oldest first
+	ended  []statusChange  // not yet told to the client, oldest first
 }
 
 // parkedPublish is a Publish request that waits for something to be published.
@@ -36,8 +36,9 @@ type parkedPublish struct {
 	deadline time.Duration // by the client's TimeoutHint; 0 is none
 }
 
-// obituary is the last that a session hears of a subscription which it lost: to time, or to another session.
-type obituary struct {
+// statusChange is the StatusChangeNotification for a subscription that a session has lost, by a
+// time-out or a transfer.
+type statusChange struct {
 	sub     uint32
 	message *ua.NotificationMessage
 }
@@ -201,8 +202,8 @@ func (p *publisher) cancelHandle(handle uint32) int {
 	return p.cancel(ua.StatusBadRequestCancelledByRequest, func(r parkedPublish) bool { return r.handle == handle })
 }
 
-// forsake drops the requests that came by a channel that the session has left.
-func (p *publisher) forsake(ch secureChannel) {
+// dropChannel drops the requests that came by a channel that the session has left.
+func (p *publisher) dropChannel(ch secureChannel) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cancel(ua.StatusBadSecureChannelClosed, func(r parkedPublish) bool { return r.ch == ch })
@@ -211,16 +212,17 @@ func (p *publisher) forsake(ch secureChannel) {
 // expire ends a subscription whose client has given no sign for its lifetime, and leaves word of it (Part 4 §5.14.1.2,
 // state CLOSED). p.mu is held.
 func (p *publisher) expire(s *subscription) {
-	p.bury(s, ua.StatusBadTimeout)
+	p.queueStatusChange(s, ua.StatusBadTimeout)
 	p.end(s)
 }
 
-// bury leaves word that the session has lost a subscription. The oldest of too many is forgotten. p.mu is held.
-func (p *publisher) bury(s *subscription, status ua.StatusCode) {
+// queueStatusChange queues the notification that the session has lost a subscription. The oldest of
+// too many is dropped. p.mu is held.
+func (p *publisher) queueStatusChange(s *subscription, status ua.StatusCode) {
 	if p.closed {
 		return // Nobody is there to hear it.
 	}
-	p.ended = append(p.ended, obituary{sub: s.id, message: &ua.NotificationMessage{
+	p.ended = append(p.ended, statusChange{sub: s.id, message: &ua.NotificationMessage{
 		SequenceNumber:   s.sequence,
 		PublishTime:      p.engine.wall(),
 		NotificationData: []*ua.ExtensionObject{extension(statusChangeType, &ua.StatusChangeNotification{Status: status})},

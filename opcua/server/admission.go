@@ -7,10 +7,10 @@ import (
 	"github.com/gopcua/opcua/ua"
 )
 
-// door says who may have a session. It is open unless Server.Shut shut it.
-type door struct {
-	moving sync.Mutex    // serialises Shut and Open
-	status atomic.Uint32 // what those are told who are not let in; Good is open
+// admission decides who may have a session: everybody, unless Server.Shut was called.
+type admission struct {
+	changing sync.Mutex    // serialises Shut and Open
+	status   atomic.Uint32 // what those are told who are not let in; Good is open
 }
 
 // Shut closes all sessions and their connections, but for those of the applications that Config.Exempt names and of administrators, and lets no
@@ -22,24 +22,24 @@ type door struct {
 //
 // A client that chooses servers by their ServiceLevel needs none of this. It is for those that move only when they lose the connection.
 func (s *Server) Shut(status ua.StatusCode) (closed int) {
-	d := &s.services.door
-	d.moving.Lock()
-	defer d.moving.Unlock()
-	d.status.Store(uint32(status))
+	a := &s.services.admission
+	a.changing.Lock()
+	defer a.changing.Unlock()
+	a.status.Store(uint32(status))
 	return s.services.evict(status)
 }
 
 // Open lets everybody in again.
 func (s *Server) Open() {
-	d := &s.services.door
-	d.moving.Lock()
-	defer d.moving.Unlock()
-	d.status.Store(uint32(ua.StatusOK))
+	a := &s.services.admission
+	a.changing.Lock()
+	defer a.changing.Unlock()
+	a.status.Store(uint32(ua.StatusOK))
 }
 
 // admits returns Good, or what an application is told that is not let in.
 func (v *services) admits(applicationURI string) ua.StatusCode {
-	status := ua.StatusCode(v.door.status.Load())
+	status := ua.StatusCode(v.admission.status.Load())
 	if status != ua.StatusOK && v.exempt(applicationURI) {
 		return ua.StatusOK
 	}
@@ -59,7 +59,7 @@ func (v *services) admitsSession(s *session) ua.StatusCode {
 }
 
 // evict closes the sessions that would not be let in now. A session that comes at the same time is either in the table, or sees that
-// the door is shut after it was put there.
+// the server is shut after it was put there.
 func (v *services) evict(status ua.StatusCode) (closed int) {
 	left := make(map[secureChannel]struct{})
 	for _, s := range v.sessions.all() {

@@ -87,12 +87,12 @@ func (c *chaos) harness() validate.Verdict {
 	return validate.Verdict{Name: "harness", Claim: "What breaks, drives and heals the group worked.", Checked: 1, Problems: c.troubles}
 }
 
-// tell prints what there was: operations by noun, kind and outcome, and faults by kind.
+// tell prints what there was: operations by resource, kind and outcome, and faults by kind.
 func tell(h history.History) {
 	counts := map[string]map[history.Outcome]int{}
 	longest := map[string]time.Duration{}
 	for _, op := range h.Ops {
-		name := op.Noun + " " + op.Kind
+		name := op.Resource + " " + op.Kind
 		if counts[name] == nil {
 			counts[name] = map[history.Outcome]int{}
 		}
