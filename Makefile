@@ -1,5 +1,5 @@
 # Everything that is done with Quorate, from a fresh clone: `make build`, `make dev`, `make test`.
-# Needs Go 1.26, make, git and npm; gcc too for `make race`.
+# Needs Go 1.26, make, git and npm. What else tests need is installed as root on Debian, or named.
 
 GO      ?= go
 BIN     := bin
@@ -8,10 +8,9 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 INTEROP := opcua/interop
 PEERS   := bench/opcua
 BROWSER := admin/browser
-SIEGE   := bench/siege
 ETCD    := bench/etcd/server
 
-.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop chromium vendor-page clean help
+.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium lab-tools gcc vendor-page clean help
 
 help: ## Show this list.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | column -t -s "$$(printf '\t')"
@@ -22,17 +21,15 @@ build: ## Build bin/quorate.
 dev: build ## Run three members with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev $(ARGS)
 
-# One package at a time: several bound how long real processes take, which a browser or a compiler beside them would decide.
-test: $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed ## Run all tests.
-	$(GO) test -p 1 -timeout 20m ./...
+# .ci/test has the groups of packages, and how each is run.
+test: chromium lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
+	GO=$(GO) RACE=$(RACE) .ci/test
 
-# Not the interop, browser and siege tests: their members are processes, which the detector does not see, gopcua's client races with itself when it renews,
-# and the siege bounds what members take for a read, which the detector would only disturb. One package at a time, so that no other takes the time that its deadlines count on.
-race: ## Run all other tests under the race detector.
-	$(GO) test -race -p 1 -timeout 30m $$($(GO) list ./... | grep -v -e /$(INTEROP)$$ -e /$(BROWSER)$$ -e /$(SIEGE)$$)
+race: lab-tools gcc ## Run only the tests in one process, under the race detector.
+	GO=$(GO) RACE=1 .ci/test virtual realtime
 
 test-interop: $(INTEROP)/node_modules/.installed ## Let OPC UA clients of others talk to real members. ARGS=-update writes docs/compatibility.md.
-	$(GO) test -count 1 -timeout 5m ./$(INTEROP) $(ARGS)
+	$(GO) test -count 1 -timeout 20m ./$(INTEROP) $(ARGS)
 
 RELEASE := 63f66ec
 $(BIN)/$(RELEASE)/quorate:
@@ -43,7 +40,15 @@ test-upgrade: $(BIN)/$(RELEASE)/quorate ## Upgrade a group of the last release, 
 	$(GO) test -count 1 -v -tags upgrade ./devgroup -run TestUpgradeFromTheRelease -released $(abspath $<)
 
 chromium: ## Install the browser that the browser tests drive, if it is missing; as root, on Debian.
-	command -v chromium || { apt-get update && apt-get install -y --no-install-recommends chromium; }
+	@.ci/need chromium:chromium
+
+# What jepsen/lab makes namespaces and disks with.
+lab-tools:
+	@.ci/need ip:iproute2 mkfs.ext4:e2fsprogs mount:mount nsenter:util-linux
+
+# The race detector needs cgo.
+gcc:
+	@.ci/need gcc:build-essential
 
 # The page's files of others are kept in the repository, so that building needs no npm; a test compares them with their packages.
 vendor-page: $(BROWSER)/node_modules/.installed ## Copy what the web page is made of that others wrote.
@@ -107,8 +112,11 @@ bench-siege: build ## Attack a group in every way, and measure what others feel 
 bench-failover: build ## From a publish or a kill to what clients notice: levels, swaps and fail-overs of three processes.
 	$(GO) run ./bench/failover -quorate $(BIN)/quorate $(ARGS)
 
+bench-page: chromium $(BROWSER)/node_modules/.installed ## From a change of level to the open pages of three members. Fails beyond a second.
+	$(GO) test -count 1 -v ./$(BROWSER) -run TestEveryPageShowsAFlipWithinASecond -exact
+
 # As root, on a machine with loop devices, FUSE and TUN. Everything that it makes is inside namespaces of its own, and goes with it.
-chaos: build ## Break a group in every way for 10 minutes, and judge what its clients saw. CHAOS_ARGS is passed through: --duration 2m --seed 7.
+chaos: build lab-tools ## Break a group in every way for 10 minutes, and judge what its clients saw. CHAOS_ARGS is passed through: --duration 2m --seed 7.
 	$(GO) build -o $(BIN)/chaos-run ./jepsen
 	$(BIN)/chaos-run --quorate $(BIN)/quorate $(CHAOS_ARGS)
 
@@ -119,7 +127,7 @@ chaos-short: ## The two minutes of chaos that belong to every change.
 	$(MAKE) chaos CHAOS_ARGS="--duration 2m --seed 7 --enough 10000 --nemeses $(CHAOS_SHORT) $(CHAOS_ARGS)"
 
 # Each in a run of its own, in which one rule is broken that the product keeps (package mutant).
-chaos-mutants: ## Prove that the checks of chaos notice broken rules, each within 5 minutes.
+chaos-mutants: lab-tools ## Prove that the checks of chaos notice broken rules, each within 5 minutes.
 	$(GO) build -tags mutant -o $(BIN)/quorate-mutant ./cmd/quorate
 	$(GO) build -o $(BIN)/chaos-run ./jepsen
 	for m in no-sync unconfirmed no-barrier wall-clock serving-for-ever open-gates amnesia; do \
