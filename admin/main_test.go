@@ -26,12 +26,13 @@ import (
 
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is how long a test waits for what must happen; reaching it is a failure.
-const patience = 20 * time.Second
+const patience = testkit.Patience
 
 var (
 	viewer        = pki.Identity{Name: "vera", Role: pki.RoleViewer}
@@ -406,7 +407,8 @@ func (s *site) watch(t *testing.T, path string) *watch {
 	return &watch{t: t, lines: lines, cancel: cancel, header: response.Header, code: response.StatusCode}
 }
 
-// next returns the next event, its name and data; ok is false at the end of the stream.
+// next returns the next event, its name and data; ok is false once the server has ended the stream.
+// Any other end, such as the client's own time running out, fails the test.
 func (w *watch) next() (name, data string, ok bool) {
 	w.t.Helper()
 	for w.lines.Scan() {
@@ -422,7 +424,18 @@ func (w *watch) next() (name, data string, ok bool) {
 			w.t.Fatalf("a line that is no field: %q", line)
 		}
 	}
+	if err := w.lines.Err(); err != nil {
+		w.t.Fatalf("the server did not end the stream: %v", err)
+	}
 	return "", "", false
+}
+
+// end reads until the server ends the stream.
+func (w *watch) end() {
+	w.t.Helper()
+	for ok := true; ok; {
+		_, _, ok = w.next()
+	}
 }
 
 // page returns the next message that changes the page.

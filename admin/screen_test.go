@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // everything is every screen.
@@ -99,6 +100,21 @@ func TestAPageIsOfOneRevision(t *testing.T) {
 	}
 }
 
+// The kinds of events come from the protocol, so the event of a new resource needs no code here.
+func TestTheTimelineShowsEveryKindOfEvent(t *testing.T) {
+	s := serve(t, viewer, Limits{})
+	s.events = eachEvent()
+	page := s.get(t, "/ui/timeline")
+	for _, e := range s.events {
+		m := e.ProtoReflect()
+		kind := string(m.WhichOneof(m.Descriptor().Oneofs().ByName("body")).Name())
+		page.wants(t, http.StatusOK, `<option value="`+kind+`"`, `<span class="tag" title="`+strings.ReplaceAll(kind, "_", " ")+`">`)
+		if newEventView(e).Text == "" {
+			t.Errorf("%s has no text", kind)
+		}
+	}
+}
+
 func TestWhatCanNotBeReadIsSaid(t *testing.T) {
 	s := serve(t, viewer, Limits{})
 	s.get(t, "/ui/nothing").wants(t, http.StatusNotFound, "There is no such page")
@@ -119,22 +135,10 @@ func TestAMemberThatIsSlowIsWaitedFor(t *testing.T) {
 	done := make(chan answer)
 	go func() { done <- s.get(t, "/ui/") }()
 	// The second one is the one that waits.
-	eventually(t, func() bool { return len(s.called(quoratev1.OverviewService_GetOverview_FullMethodName)) == 2 })
+	testkit.Eventually(t, "the overview is read again", func() bool { return len(s.called(quoratev1.OverviewService_GetOverview_FullMethodName)) == 2 })
 	close(s.hold)
 	page := <-done
 	page.wants(t, http.StatusOK, "3 of 3 reachable")
-}
-
-// eventually waits for a condition that nothing announces.
-func eventually(t *testing.T, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !holds(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal("it never came true")
-		}
-	}
 }
 
 func TestHeadersAndFiles(t *testing.T) {

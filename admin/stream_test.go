@@ -3,16 +3,18 @@ package admin
 import (
 	"bytes"
 	"context"
+	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // live is the stream of a screen, as its page asks for it.
@@ -125,7 +127,7 @@ func TestOneRenderingServesAllWithTheSameRole(t *testing.T) {
 	for _, w := range append(watches, other) {
 		w.cancel()
 	}
-	eventually(t, func() bool {
+	testkit.Eventually(t, "the live views have ended", func() bool {
 		s.views.mu.Lock()
 		defer s.views.mu.Unlock()
 		return len(s.views.open) == 0
@@ -141,7 +143,7 @@ func TestStreamsHaveALimit(t *testing.T) {
 		t.Errorf("one stream more: %d, %v", w.code, w.header)
 	}
 	first.cancel()
-	eventually(t, func() bool { return s.watch(t, s.live("/ui/")).code == http.StatusOK })
+	testkit.Eventually(t, "a stream is admitted again", func() bool { return s.watch(t, s.live("/ui/")).code == http.StatusOK })
 }
 
 func TestAStreamOfAnotherVersionLoadsThePageAnew(t *testing.T) {
@@ -160,11 +162,7 @@ func TestStreamsEndWithTheServer(t *testing.T) {
 	w := s.watch(t, s.live("/ui/"))
 	w.page()
 	s.Close()
-	for {
-		if _, _, ok := w.next(); !ok {
-			break
-		}
-	}
+	w.end()
 	if late := s.watch(t, s.live("/ui/")); late.code != http.StatusServiceUnavailable {
 		t.Errorf("after the end: %d", late.code)
 	}
@@ -174,18 +172,23 @@ func TestStreamsEndWithTheServer(t *testing.T) {
 func TestAStreamEndsWhenItIsOld(t *testing.T) {
 	s := serve(t, viewer, Limits{MaxStreamAge: 20 * time.Millisecond})
 	w := s.watch(t, s.live("/ui/"))
-	for {
-		if _, _, ok := w.next(); !ok {
-			return
-		}
+	if name, _, _ := w.next(); name != "beat" {
+		t.Fatalf("status %d; the first event is %q", w.code, name)
 	}
+	w.end()
+}
+
+// idleServer has the default limits, and no group to read from.
+func idleServer() *Server {
+	s := &Server{config: Config{Now: time.Now, Limits: Limits{}.withDefaults()}}
+	s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
+	return s
 }
 
 // A stream beats while nothing moves, so that a page knows that it is live; the beats are 5 s apart.
 func TestAStreamBeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Server{config: Config{Now: time.Now, Limits: Limits{}.withDefaults()}}
-		s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
+		s := idleServer()
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
 		w := &recorder{}
@@ -214,12 +217,11 @@ func (r *recorder) SetWriteDeadline(time.Time) error { return nil }
 func (r *recorder) SetReadDeadline(time.Time) error  { return nil }
 func (r *recorder) Write(b []byte) (int, error)      { return r.written.Write(b) }
 
-// A browser that reads nothing is left behind: it holds up neither the live view nor the other
-// streams, and is cut off.
-func TestASlowBrowserHoldsUpNobody(t *testing.T) {
-	s := serve(t, viewer, Limits{MinPause: time.Millisecond, WriteTimeout: 200 * time.Millisecond})
+// slowBrowser opens a stream that does not fit into the buffers of its connection, and returns once
+// the server has taken it up. It reads nothing after that.
+func (s *site) slowBrowser(t *testing.T) {
+	t.Helper()
 	s.set(func(o *quoratev1.GetOverviewResponse) {
-		// So much that it doesn't fit into the buffers of a connection.
 		for _, m := range o.Members {
 			m.Reasons = []string{strings.Repeat("much to say ", 200_000)}
 		}
@@ -229,28 +231,49 @@ func TestASlowBrowserHoldsUpNobody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer slow.Close()
-	if err := slow.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
+	t.Cleanup(func() { slow.Close() })
+	if err := errors.Join(slow.(*net.TCPConn).SetReadBuffer(4<<10), slow.SetDeadline(time.Now().Add(patience))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := slow.Write([]byte("GET " + s.live("/ui/") + " HTTP/1.1\r\nHost: " + address + "\r\n\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool {
-		s.views.mu.Lock()
-		defer s.views.mu.Unlock()
-		return len(s.views.open) == 1
-	})
+	// With a short write time-out on a busy machine, it may be cut off before its first byte.
+	if _, err := slow.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+}
+
+func (s *site) openStreams() int {
+	s.views.streams.mu.Lock()
+	defer s.views.streams.mu.Unlock()
+	return s.views.streams.open
+}
+
+// A browser that reads nothing holds up no other stream, for as long as it stays.
+func TestASlowBrowserHoldsUpNobody(t *testing.T) {
+	s := serve(t, viewer, Limits{MinPause: time.Millisecond, WriteTimeout: time.Hour})
+	s.slowBrowser(t)
 	quick := s.watch(t, s.live("/ui/members"))
 	quick.page()
 	for i := range uint32(20) {
 		s.level(2, i+1, "InvalidTopology")
 		quick.page()
 	}
-	eventually(t, func() bool {
-		s.views.streams.mu.Lock()
-		defer s.views.streams.mu.Unlock()
-		return s.views.streams.open == 1 // The slow one is gone.
+	if n := s.openStreams(); n != 2 {
+		t.Errorf("%d streams are open, want the slow one and the quick one", n)
+	}
+}
+
+func TestASlowBrowserIsCutOff(t *testing.T) {
+	s := serve(t, viewer, Limits{MinPause: time.Millisecond, WriteTimeout: 200 * time.Millisecond})
+	s.slowBrowser(t)
+	level := uint32(0)
+	testkit.Eventually(t, "the slow stream has ended", func() bool {
+		// The page keeps changing, so that buffers of any size fill up.
+		level++
+		s.level(0, 200+level%50, "Isolated")
+		return s.openStreams() == 0
 	})
 }
 
@@ -320,12 +343,13 @@ func TestTextCanNotBreakOutOfAMessage(t *testing.T) {
 }
 
 func TestWriteErrorsEndAStream(t *testing.T) {
-	s := serve(t, viewer, Limits{})
-	broken := &breaking{}
-	var wg sync.WaitGroup
-	view := &liveView{next: make(chan struct{})}
-	wg.Go(func() { s.follow(t.Context(), view, newSender(broken, time.Second)) })
-	wg.Wait() // It returns, although nothing else ends it.
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		idleServer().follow(t.Context(), &liveView{next: make(chan struct{})}, newSender(&breaking{}, time.Second))
+		if took := time.Since(began); took != 0 {
+			t.Errorf("the stream went on for %v", took)
+		}
+	})
 }
 
 type breaking struct{ recorder }
