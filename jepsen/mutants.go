@@ -20,8 +20,8 @@ import (
 // mutantLimit is how long it may take until a mutant is caught.
 const mutantLimit = 5 * time.Minute
 
-// mutantRun is what shows that a rule is broken which the product keeps (package mutant): traffic, faults, and the claims of which one has to be found broken. A run that
-// fails for any other reason proves nothing.
+// mutantRun is the run that exposes a mutant (package mutant): traffic, faults, and the claims of
+// which one has to be found broken. A run that fails for any other reason proves nothing.
 type mutantRun struct {
 	name      string
 	workloads string
@@ -52,7 +52,7 @@ func mutantNames() []string {
 	return names
 }
 
-// try makes a run that of the mutant's mutantRun, where flags don't say otherwise.
+// try applies the mutant's row of mutantRuns, where flags don't say otherwise.
 func (o *options) try(given map[string]bool) (workloads, nemeses string, err error) {
 	i := slices.IndexFunc(mutantRuns, func(t mutantRun) bool { return t.name == o.mutant })
 	if i < 0 {
@@ -80,10 +80,10 @@ func breaks(ctx context.Context, binary string) error {
 	return fmt.Errorf("--quorate: %s was not built with the tag mutant", binary)
 }
 
-// notCaught is the exit code of one attempt in which no claim of the mutantRun was found broken.
+// notCaught is the exit code of one attempt in which no claim of the mutant was found broken.
 const notCaught = 3
 
-// runMutant runs until a claim of the mutantRun is found broken, with another seed each time. It says whether that was so in time. Each attempt is a process of its
+// runMutant runs until a claim of the mutant is found broken, with another seed each time. It says whether that was so in time. Each attempt is a process of its
 // own: namespaces and what is mounted in them go with it.
 func runMutant(ctx context.Context, o *options) (caught bool, err error) {
 	if err := breaks(ctx, o.binary); err != nil {
@@ -110,7 +110,7 @@ func runMutant(ctx context.Context, o *options) (caught bool, err error) {
 	}
 }
 
-// tryOnce is one attempt. It says whether a claim of the mutantRun was found broken.
+// tryOnce is one attempt. It says whether a claim of the mutant was found broken.
 func tryOnce(ctx context.Context, o *options) (caught bool, err error) {
 	o.out = filepath.Join(o.out, o.mutant)
 	if _, err := run(ctx, o); err != nil {

@@ -1,8 +1,10 @@
 // Package traffic is what clients of all kinds do with a group while it is broken: each operation goes into a history, with what was asked, what came of it,
 // and when, by one clock outside of all members.
 //
-// There is one file for each resource, with a [Workload] that sets up what it needs, runs until it is told to end, asks once for everything in the quiet period
-// after the last fault, and reads everything at the end. A new slice adds one file here, one line in [All], and one file in jepsen/validate.
+// There is one file for each resource, with a [Workload] that sets up what it needs, runs until its
+// context ends, asks once for everything in the quiet period after the last fault, and reads
+// everything at the end. A new resource adds one file here and a row in [All]. Its model is one file
+// and a row of resources in jepsen/model, its check one file and a row of checks in jepsen/validate.
 //
 // What an operation's record holds:
 //

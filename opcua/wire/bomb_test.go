@@ -65,7 +65,7 @@ const (
 	null      = 0xffffffff
 )
 
-// TestBombs decodes what kills the decoder of ua, or would if it were larger
+// TestBombs decodes what kills the decoder of ua, or would if it were larger,
 // and proves that it is refused with the right status and for
 // next to no memory.
 func TestBombs(t *testing.T) {
