@@ -76,6 +76,7 @@ func expectedAccess(t *testing.T, offered map[string]grpc.ServiceInfo) []access 
 // accessDir. An empty request is enough: authorization comes before validation, and the audit
 // records refused calls too.
 func TestRoles(t *testing.T) {
+	t.Parallel()
 	people := newSite(t)
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Credentials: people.member})
 	expected := expectedAccess(t, h.grpc.GetServiceInfo())

@@ -10,6 +10,7 @@ import (
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // appliers has the members of a real node say that they can apply roll-outs, and proposes what their servers would.
@@ -21,7 +22,7 @@ type appliers struct {
 func openAppliers(t *testing.T) *appliers {
 	a := &appliers{t: t, node: openNode(t, node.Limits{})}
 	addAbsent(t, a.node, "m3")
-	eventually(t, "m3 is known", func() bool { _, ok := a.node.Local().State.Member("m3"); return ok })
+	testkit.Eventually(t, "m3 is known", func() bool { _, ok := a.node.Local().State.Member("m3"); return ok })
 	for _, id := range []string{"m1", "m2", "m3"} {
 		a.propose(&logv1.Command{Body: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{Id: id, CommandVersion: fsm.CommandVersion}}})
 	}
@@ -53,6 +54,7 @@ func withM3() *quoratev1.Topology {
 }
 
 func TestStoppedRolloutIsRolledBack(t *testing.T) {
+	t.Parallel()
 	a := openAppliers(t)
 	h := serve(t, Config{Node: a.node})
 	conn := h.dial(t, nil)
@@ -107,6 +109,7 @@ func TestStoppedRolloutIsRolledBack(t *testing.T) {
 
 // TestForcedRolloutIsRolledBack gives up a roll-out that was forced: the set is as it was before, and its servers apply it anew. Other sets don't.
 func TestForcedRolloutIsRolledBack(t *testing.T) {
+	t.Parallel()
 	a := openAppliers(t)
 	conn := serve(t, Config{Node: a.node}).dial(t, nil)
 	two := lineA()

@@ -16,6 +16,7 @@ import (
 )
 
 func TestWatchEvents(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{WatchProgress: 20 * time.Millisecond})})
 	conn := h.dial(t, nil)
 	first := mustPublish(t, conn, "p1", 0, lineA())
@@ -52,6 +53,7 @@ func TestWatchEvents(t *testing.T) {
 
 // TestWatchesOfPartitions tells of the partitions that are watched and of nothing else, however many were created with them.
 func TestWatchesOfPartitions(t *testing.T) {
+	t.Parallel()
 	h, partitions := openPartitions(t, Limits{MaxPageBytes: 1000})
 	conn := h.dial(t, nil)
 	var ids []string
@@ -161,6 +163,7 @@ func TestWatchEventsRefusesUnknownKinds(t *testing.T) {
 }
 
 func TestACompactedWatchNamesTheRevision(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{WatchEvents: 2})})
 	conn := h.dial(t, nil)
 	for i := range uint64(4) {
@@ -178,6 +181,7 @@ func TestACompactedWatchNamesTheRevision(t *testing.T) {
 }
 
 func TestMessagesOfAWatchHaveALimit(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Limits: Limits{MaxPageBytes: 1}})
 	conn := h.dial(t, nil)
 	first := mustPublish(t, conn, "p1", 0, lineA())
@@ -217,6 +221,7 @@ func TestFitting(t *testing.T) {
 }
 
 func TestWatchesAreLimitedAndEndWithTheServer(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Limits: Limits{MaxWatches: 1}})
 	conn := h.dial(t, nil)
 	events := quoratev1.NewEventServiceClient(conn)
@@ -243,6 +248,7 @@ func TestWatchesAreLimitedAndEndWithTheServer(t *testing.T) {
 }
 
 func TestListEventsGoesBackPageByPage(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	conn := h.dial(t, nil)
 	events := quoratev1.NewEventServiceClient(conn)
@@ -282,6 +288,7 @@ func TestListEventsGoesBackPageByPage(t *testing.T) {
 }
 
 func TestListEventsFilters(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	conn := h.dial(t, nil)
 	mustPublish(t, conn, "p1", 0, lineA())
@@ -326,6 +333,7 @@ func TestListEventsFilters(t *testing.T) {
 }
 
 func TestListEventsOfOnePartition(t *testing.T) {
+	t.Parallel()
 	h, partitions := openPartitions(t, Limits{}, "p1", "p2", "p3")
 	for _, id := range []string{"p2", "p1"} {
 		if _, err := partitions.SetPlacement(testContext(t), &quoratev1.SetPlacementRequest{RequestId: "place-" + id, Partition: id, Placement: "b"}); err != nil {
@@ -345,6 +353,7 @@ func TestListEventsOfOnePartition(t *testing.T) {
 }
 
 func TestListEventsTellsHowFarItKnows(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{WatchEvents: 2}), Limits: Limits{MaxPageBytes: 1}})
 	conn := h.dial(t, nil)
 	first := mustPublish(t, conn, "p0", 0, lineA())

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -29,6 +30,7 @@ func register(t *testing.T, gates quoratev1.GateServiceClient, id, session strin
 }
 
 func TestGates(t *testing.T) {
+	t.Parallel()
 	h, partitions := openPartitions(t, Limits{}, "p1", "p2")
 	gates := quoratev1.NewGateServiceClient(h.dial(t, nil))
 	ctx := testContext(t)
@@ -80,6 +82,7 @@ func TestGates(t *testing.T) {
 
 // TestInstances follows an instance from its registration to its end, with a real lease in between.
 func TestInstances(t *testing.T) {
+	t.Parallel()
 	h, partitions := openPartitions(t, Limits{}, "p1")
 	gates := quoratev1.NewGateServiceClient(h.dial(t, nil))
 	ctx := testContext(t)
@@ -143,6 +146,7 @@ func TestInstances(t *testing.T) {
 
 // TestTheSessionIsTheRightToLeave has viewers, who may remove what is their own and nothing else.
 func TestTheSessionIsTheRightToLeave(t *testing.T) {
+	t.Parallel()
 	people := newSite(t)
 	h := serve(t, Config{Node: openGroup(t, 1, node.Limits{})[0], Credentials: people.member})
 	ctx := testContext(t)
@@ -175,19 +179,15 @@ func TestTheSessionIsTheRightToLeave(t *testing.T) {
 	}
 }
 
-// renewer is a node at which renewals wait until they are let go.
+// renewer is a node at which renewals wait until they are let go, whatever their deadline.
 func renewer() (n *scripted, entered chan *quoratev1.RenewGateRequest, leave chan struct{}) {
 	entered, leave = make(chan *quoratev1.RenewGateRequest, 16), make(chan struct{})
 	return &scripted{
 		read: func(context.Context) (node.View, error) { return node.View{State: fsm.New()}, nil },
-		renew: func(ctx context.Context, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+		renew: func(_ context.Context, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
 			entered <- request
-			select {
-			case <-leave:
-				return &quoratev1.RenewGateResponse{Revision: 7}, nil
-			case <-ctx.Done():
-				return nil, &node.Error{Op: "renew gate", Kind: node.Deadline, Err: ctx.Err()}
-			}
+			<-leave
+			return &quoratev1.RenewGateResponse{Revision: 7}, nil
 		},
 	}, entered, leave
 }
@@ -248,65 +248,68 @@ func TestRenewalsByRESTKeepOutNoCalls(t *testing.T) {
 }
 
 func TestDeadlinesOfRenewals(t *testing.T) {
-	n, entered, leave := renewer()
-	deadlines := make(chan time.Duration, 1)
-	wait := n.renew
-	n.renew = func(ctx context.Context, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
-		deadline, _ := ctx.Deadline()
-		deadlines <- time.Until(deadline)
-		return wait(ctx, request)
-	}
-	close(leave)
-	h := serve(t, Config{Node: n})
-	gates := quoratev1.NewGateServiceClient(h.dial(t, nil))
-	for _, test := range []struct {
-		asked, most, least time.Duration
-		noWait             bool
-	}{
-		{0, fsm.DefaultGateTTL, fsm.DefaultGateTTL - 500*time.Millisecond, false},
-		{time.Minute, fsm.DefaultGateTTL, fsm.DefaultGateTTL - 500*time.Millisecond, false},
-		{1500 * time.Millisecond, 1400 * time.Millisecond, 900 * time.Millisecond, false},
-		// Whoever can't wait for a quarter of the lease gets the answer that there is.
-		{400 * time.Millisecond, 300 * time.Millisecond, 0, true},
-	} {
-		ctx, cancel := context.Background(), context.CancelFunc(func() {})
-		if test.asked > 0 {
-			ctx, cancel = context.WithTimeout(ctx, test.asked)
+	synctest.Test(t, func(t *testing.T) {
+		n, entered, leave := renewer()
+		deadlines := make(chan time.Duration, 1)
+		wait := n.renew
+		n.renew = func(ctx context.Context, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+			deadline, _ := ctx.Deadline()
+			deadlines <- time.Until(deadline)
+			return wait(ctx, request)
 		}
-		_, err := gates.RenewGate(ctx, renewal)
-		cancel()
-		if err != nil {
-			t.Fatal(err)
+		close(leave)
+		_, conn := serveInProcess(t, Config{Node: n})
+		gates := quoratev1.NewGateServiceClient(conn)
+		for _, test := range []struct {
+			asked, want time.Duration
+			noWait      bool
+		}{
+			{0, fsm.DefaultGateTTL, false},
+			{time.Minute, fsm.DefaultGateTTL, false},
+			{1500 * time.Millisecond, 1400 * time.Millisecond, false},
+			// Whoever can't wait for a quarter of the lease gets the answer that there is.
+			{400 * time.Millisecond, 300 * time.Millisecond, true},
+		} {
+			ctx, cancel := context.Background(), context.CancelFunc(func() {})
+			if test.asked > 0 {
+				ctx, cancel = context.WithTimeout(ctx, test.asked)
+			}
+			_, err := gates.RenewGate(ctx, renewal)
+			cancel()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if left := <-deadlines; left != test.want {
+				t.Errorf("of %s the leader has %s, want %s", test.asked, left, test.want)
+			}
+			if request := <-entered; request.GetNoWait() != test.noWait {
+				t.Errorf("of %s: no_wait is %v", test.asked, request.GetNoWait())
+			}
 		}
-		if left := <-deadlines; left > test.most || left < test.least {
-			t.Errorf("of %s the leader has %s, want %s to %s", test.asked, left, test.least, test.most)
-		}
-		if request := <-entered; request.GetNoWait() != test.noWait {
-			t.Errorf("of %s: no_wait is %v", test.asked, request.GetNoWait())
-		}
-	}
+	})
 }
 
 func TestRenewalsEndWithTheServer(t *testing.T) {
-	n, entered, _ := renewer()
-	h := serve(t, Config{Node: n})
-	gates := quoratev1.NewGateServiceClient(h.dial(t, nil))
-	ended := make(chan error, 1)
-	go func() {
-		_, err := gates.RenewGate(context.Background(), renewal)
-		ended <- err
-	}()
-	<-entered
-	h.stop()
-	select {
-	case err := <-ended:
+	synctest.Test(t, func(t *testing.T) {
+		s, conn := serveInProcess(t, Config{Node: &scripted{
+			renew: func(ctx context.Context, _ *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+				<-ctx.Done()
+				return nil, &node.Error{Op: "renew gate", Kind: node.Deadline, Err: ctx.Err()}
+			},
+		}})
+		const stopAfter = fsm.DefaultGateTTL / 10
+		time.AfterFunc(stopAfter, s.stop)
+		began := time.Now()
+		_, err := quoratev1.NewGateServiceClient(conn).RenewGate(t.Context(), renewal)
 		assertRefused(t, err, codes.Unavailable, ReasonShuttingDown, "")
-	case <-time.After(patience):
-		t.Error("it waits on")
-	}
+		if took := time.Since(began); took != stopAfter {
+			t.Errorf("the renewal ended after %v, the server after %v", took, stopAfter)
+		}
+	})
 }
 
 func TestGatesByREST(t *testing.T) {
+	t.Parallel()
 	h, _ := openPartitions(t, Limits{}, "p1")
 	code, _, answer := h.restCall(t, "GET", "/v1/gates/p1?epoch=1", nil)
 	if code != 200 || answer["placement"] != "a" || answer["epoch"] != "1" {

@@ -45,6 +45,7 @@ func detail(t *testing.T, answer map[string]any, name string) map[string]any {
 }
 
 func TestREST(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	document, err := json.Marshal(lineAJSON("WARM"))
 	if err != nil {
@@ -174,6 +175,7 @@ func TestRESTRefusesWhatItDoesNotUnderstand(t *testing.T) {
 }
 
 func TestRESTStreamsEvents(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{WatchProgress: 20 * time.Millisecond}), Limits: Limits{WriteTimeout: patience}})
 	published := mustPublish(t, h.dial(t, nil), "p1", 0, lineA())
 	client, base := h.httpClient(t, nil)
@@ -321,7 +323,7 @@ func TestASlowReaderIsCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := make(chan error, 1)
-	server := &http.Server{ReadTimeout: 10 * time.Millisecond, WriteTimeout: 10 * time.Millisecond}
+	server := &http.Server{ReadHeaderTimeout: patience, ReadTimeout: 10 * time.Millisecond, WriteTimeout: 10 * time.Millisecond}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		stream := newStreamWriter(w, 50*time.Millisecond)
 		chunk := make([]byte, 1<<20)
@@ -363,7 +365,8 @@ func (pageOf) ServePage(w http.ResponseWriter, r *http.Request, who pki.Identity
 }
 
 func TestThePageIsServedBesideREST(t *testing.T) {
-	people := newSite(t)
+	t.Parallel()
+	people, n := newSite(t), openNode(t, node.Limits{})
 	for _, c := range []struct {
 		server, caller *pki.Credentials
 		want           string
@@ -373,7 +376,7 @@ func TestThePageIsServedBesideREST(t *testing.T) {
 		{people.member, people.operator, "otto operator"},
 		{people.member, people.member, "m1 viewer"},
 	} {
-		h := serve(t, Config{Node: openNode(t, node.Limits{}), Credentials: c.server, Page: pageOf{}})
+		h := serve(t, Config{Node: n, Credentials: c.server, Page: pageOf{}})
 		client, base := h.httpClient(t, c.caller)
 		get := func(path string) string {
 			t.Helper()

@@ -26,12 +26,13 @@ import (
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is how long a test waits for what must happen; reaching it is a failure.
-const patience = 20 * time.Second
+const patience = testkit.Patience
 
 func testContext(t testing.TB) context.Context {
 	t.Helper()
@@ -40,22 +41,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// eventually waits for a condition that nothing announces.
-func eventually(t testing.TB, what string, condition func() bool) {
-	t.Helper()
-	ctx := testContext(t)
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for !condition() {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			t.Fatalf("not within %s: %s", patience, what)
-		}
-	}
-}
-
-// openGroup starts a group of real members, m1 and so on, and waits until they are ready.
+// openGroup starts a group of real members, m1 and so on, and waits until they are ready. That
+// takes an election time-out of idle waiting, so the tests that call it run in parallel.
 func openGroup(t testing.TB, size int, limits node.Limits) []*node.Node {
 	t.Helper()
 	logger := slog.New(slog.DiscardHandler)
@@ -88,7 +75,7 @@ func openGroup(t testing.TB, size int, limits node.Limits) []*node.Node {
 		group = append(group, n)
 	}
 	for _, n := range group {
-		eventually(t, "the member is ready, and what all can do is known", func() bool {
+		testkit.Eventually(t, "the member is ready, and what all can do is known", func() bool {
 			state := n.Local().State
 			return n.Ready() == nil && len(state.Members()) == size && !state.Unannounced() && state.CommandVersion() == fsm.CommandVersion
 		})
@@ -131,7 +118,7 @@ func addAbsent(t testing.TB, n *node.Node, id string) {
 		t.Fatal(err)
 	}
 	// Its admission is an entry, which must not come in the middle of a test.
-	eventually(t, id+" has caught up", func() bool {
+	testkit.Eventually(t, id+" has caught up", func() bool {
 		members, err := n.Members(t.Context())
 		return err == nil && members[len(members)-1].GetDataState() == quoratev1.DataState_DATA_STATE_COMPLETE
 	})
@@ -192,6 +179,27 @@ func serve(t testing.TB, config Config) *harness {
 		running.Wait()
 	})
 	return h
+}
+
+// serveInProcess starts a server without listeners, so that it can run in the virtual time of a
+// synctest bubble, and returns an administrator's connection to it.
+func serveInProcess(t *testing.T, config Config) (*Server, grpc.ClientConnInterface) {
+	t.Helper()
+	config.Logger = slog.New(slog.DiscardHandler)
+	s, err := New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Shutdown(context.Background()); err != nil {
+			t.Errorf("shut down: %v", err)
+		}
+	})
+	conn, err := s.InProcess(pki.Identity{Name: "anna", Role: pki.RoleAdministrator}, "test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s, conn
 }
 
 // dial connects to the gRPC port, in plain text if credentials are nil.

@@ -178,6 +178,7 @@ func TestUsableID(t *testing.T) {
 }
 
 func TestChangesAreAudited(t *testing.T) {
+	t.Parallel()
 	people := newSite(t)
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Credentials: people.member})
 	ctx := testContext(t)
@@ -272,62 +273,70 @@ func TestAPanicIsOneCallsFailure(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	const usual, most = 3 * time.Second, 7 * time.Second
-	left := make(chan time.Duration, 1)
-	h := serve(t, Config{
-		Node: &scripted{read: func(ctx context.Context) (node.View, error) {
-			deadline, _ := ctx.Deadline()
-			left <- time.Until(deadline)
-			return node.View{State: fsm.New()}, nil
-		}},
-		Limits: Limits{DefaultDeadline: usual, MaxDeadline: most},
+	synctest.Test(t, func(t *testing.T) {
+		const usual, most = 3 * time.Second, 7 * time.Second
+		left := make(chan time.Duration, 1)
+		_, conn := serveInProcess(t, Config{
+			Node: &scripted{read: func(ctx context.Context) (node.View, error) {
+				deadline, _ := ctx.Deadline()
+				left <- time.Until(deadline)
+				return node.View{State: fsm.New()}, nil
+			}},
+			Limits: Limits{DefaultDeadline: usual, MaxDeadline: most},
+		})
+		topologies := quoratev1.NewTopologyServiceClient(conn)
+		for _, test := range []struct {
+			name        string
+			asked, want time.Duration
+		}{
+			{"none", 0, usual},
+			{"short", time.Second, time.Second - answerMargin},
+			{"longer than usual", 5 * time.Second, 5*time.Second - answerMargin},
+			{"too long", time.Hour, most},
+		} {
+			ctx, cancel := context.Background(), context.CancelFunc(func() {})
+			if test.asked > 0 {
+				ctx, cancel = context.WithTimeout(ctx, test.asked)
+			}
+			if _, err := topologies.GetTopology(ctx, &quoratev1.GetTopologyRequest{}); err != nil {
+				t.Fatal(err)
+			}
+			cancel()
+			if got := <-left; got != test.want {
+				t.Errorf("%s: %s left, want %s", test.name, got, test.want)
+			}
+		}
 	})
-	topologies := quoratev1.NewTopologyServiceClient(h.dial(t, nil))
-	for _, test := range []struct {
-		name        string
-		asked, want time.Duration
-	}{{"none", 0, usual}, {"short", time.Second, time.Second}, {"longer than usual", 5 * time.Second, 5 * time.Second}, {"too long", time.Hour, most}} {
-		ctx, cancel := context.Background(), context.CancelFunc(func() {})
-		if test.asked > 0 {
-			ctx, cancel = context.WithTimeout(ctx, test.asked)
-		}
-		if _, err := topologies.GetTopology(ctx, &quoratev1.GetTopologyRequest{}); err != nil {
-			t.Fatal(err)
-		}
-		cancel()
-		if got := <-left; got > test.want || got < test.want-900*time.Millisecond {
-			t.Errorf("%s: %s left, want up to %s", test.name, got, test.want)
-		}
-	}
 }
 
 // TestTheAnswerComesBeforeTheDeadline has calls that wait for a leader, or a revision, for as long as they may.
 func TestTheAnswerComesBeforeTheDeadline(t *testing.T) {
-	for kind, want := range map[node.ErrorKind]struct {
-		code   codes.Code
-		reason string
-	}{
-		node.NoLeader: {codes.Unavailable, ReasonNoLeader},
-		node.Deadline: {codes.DeadlineExceeded, ReasonDeadline},
-	} {
-		wait := func(ctx context.Context) error {
-			<-ctx.Done()
-			return &node.Error{Op: "wait", Kind: kind, Err: ctx.Err()}
+	synctest.Test(t, func(t *testing.T) {
+		for kind, want := range map[node.ErrorKind]struct {
+			code   codes.Code
+			reason string
+		}{
+			node.NoLeader: {codes.Unavailable, ReasonNoLeader},
+			node.Deadline: {codes.DeadlineExceeded, ReasonDeadline},
+		} {
+			wait := func(ctx context.Context) error {
+				<-ctx.Done()
+				return &node.Error{Op: "wait", Kind: kind, Err: ctx.Err()}
+			}
+			_, conn := serveInProcess(t, Config{Node: &scripted{
+				read:    func(ctx context.Context) (node.View, error) { return node.View{}, wait(ctx) },
+				propose: func(ctx context.Context, _ *logv1.Command) (*logv1.Outcome, error) { return nil, wait(ctx) },
+			}})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := quoratev1.NewTopologyServiceClient(conn).GetTopology(ctx, &quoratev1.GetTopologyRequest{})
+			assertRefused(t, err, want.code, want.reason, "")
+			ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err = quoratev1.NewLeaseServiceClient(conn).BeginLease(ctx, &quoratev1.BeginLeaseRequest{RequestId: "b", Server: "m1"})
+			assertRefused(t, err, want.code, want.reason, "")
 		}
-		h := serve(t, Config{Node: &scripted{
-			read:    func(ctx context.Context) (node.View, error) { return node.View{}, wait(ctx) },
-			propose: func(ctx context.Context, _ *logv1.Command) (*logv1.Outcome, error) { return nil, wait(ctx) },
-		}})
-		conn := h.dial(t, nil)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := quoratev1.NewTopologyServiceClient(conn).GetTopology(ctx, &quoratev1.GetTopologyRequest{})
-		assertRefused(t, err, want.code, want.reason, "")
-		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err = quoratev1.NewLeaseServiceClient(conn).BeginLease(ctx, &quoratev1.BeginLeaseRequest{RequestId: "b", Server: "m1"})
-		assertRefused(t, err, want.code, want.reason, "")
-	}
+	})
 }
 
 func TestTheMarginIsAShareOfAShortDeadline(t *testing.T) {

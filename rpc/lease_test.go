@@ -11,6 +11,7 @@ import (
 )
 
 func TestLeases(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Limits: Limits{MaxListedLeases: 1}})
 	conn := h.dial(t, nil)
 	leases := quoratev1.NewLeaseServiceClient(conn)
@@ -61,6 +62,7 @@ func TestLeases(t *testing.T) {
 }
 
 func TestMaintenance(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	conn := h.dial(t, nil)
 	service := quoratev1.NewMaintenanceServiceClient(conn)

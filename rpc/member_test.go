@@ -12,6 +12,7 @@ import (
 )
 
 func TestMembers(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	members := quoratev1.NewMemberServiceClient(h.dial(t, nil))
 	ctx := testContext(t)
@@ -64,6 +65,7 @@ func TestBadAddressesNameTheField(t *testing.T) {
 }
 
 func TestWrongMembersNameTheField(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, node.Limits{})
 	members := quoratev1.NewMemberServiceClient(serve(t, Config{Node: n}).dial(t, nil))
 	ctx := testContext(t)

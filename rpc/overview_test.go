@@ -16,6 +16,7 @@ import (
 )
 
 func TestOverviewIsOfOneRevision(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, node.Limits{})
 	h := serve(t, Config{Node: n})
 	conn := h.dial(t, nil)
@@ -89,6 +90,7 @@ func TestOverviewIsOfOneRevision(t *testing.T) {
 }
 
 func TestAnOverviewOfTooManyLeasesIsRefused(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Limits: Limits{MaxListedLeases: 1}})
 	conn := h.dial(t, nil)
 	mustPublish(t, conn, "p1", 0, lineA())
@@ -110,6 +112,7 @@ func TestAnOverviewOfTooManyLeasesIsRefused(t *testing.T) {
 
 // TestOverviewHasPagesOfPartitions walks through everything that an overview has of partitions, page by page.
 func TestOverviewHasPagesOfPartitions(t *testing.T) {
+	t.Parallel()
 	h, partitions := openPartitions(t, Limits{}, "p1", "p2", "p3")
 	mustCreate(t, partitions, "b", "q1", "q2")
 	conn := h.dial(t, nil)
@@ -173,6 +176,7 @@ func TestOverviewHasPagesOfPartitions(t *testing.T) {
 
 // The two long pages of an overview are cut to what one answer may hold.
 func TestPagesOfAnOverviewAreCut(t *testing.T) {
+	t.Parallel()
 	h, _ := openPartitions(t, Limits{MaxPageBytes: 2}, "p1", "p2")
 	answer, err := quoratev1.NewOverviewServiceClient(h.dial(t, nil)).GetOverview(testContext(t), &quoratev1.GetOverviewRequest{
 		Partitions: &quoratev1.PartitionSelection{Partitions: &quoratev1.PageSelection{Size: 10}},

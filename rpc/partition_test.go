@@ -16,6 +16,7 @@ import (
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // openPartitions serves a real member with partitions at placement a.
@@ -42,6 +43,7 @@ func mustCreate(t *testing.T, partitions quoratev1.PartitionServiceClient, place
 
 // TestWallTimeIsTheNodes has the service's clock, by which it judges certificates, say something else than the node's, which may be shifted.
 func TestWallTimeIsTheNodes(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openGroup(t, 1, node.Limits{})[0], Now: func() time.Time { return time.Now().Add(-time.Hour) }})
 	partitions := quoratev1.NewPartitionServiceClient(h.dial(t, nil))
 	mustCreate(t, partitions, "a", "p1")
@@ -53,6 +55,7 @@ func TestWallTimeIsTheNodes(t *testing.T) {
 
 // TestPartitions follows one partition through everything that can be done with it.
 func TestPartitions(t *testing.T) {
+	t.Parallel()
 	_, partitions := openPartitions(t, Limits{})
 	ctx := testContext(t)
 	ms := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Millisecond) }
@@ -114,16 +117,23 @@ func TestPartitions(t *testing.T) {
 		t.Errorf("placements %q, %v; want %q", at, err, want)
 	}
 
-	// The barrier says itself when to come again.
-	_, err = partitions.CompleteMigration(ctx, &quoratev1.CompleteMigrationRequest{RequestId: "early", Partition: "p1"})
+	// A pending barrier gives the time to retry after. That of p2 outlasts the test.
+	const long = 10 * time.Minute
+	if _, err := partitions.BeginMigration(ctx, &quoratev1.BeginMigrationRequest{RequestId: "begin-p2", Partition: "p2", To: "c", DrainBarrier: durationpb.New(long)}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := partitions.CutoverMigration(ctx, &quoratev1.CutoverMigrationRequest{RequestId: "cutover-p2", Partition: "p2"}); err != nil {
+		t.Fatal(err)
+	}
+	_, err = partitions.CompleteMigration(ctx, &quoratev1.CompleteMigrationRequest{RequestId: "early", Partition: "p2"})
 	assertRefused(t, err, codes.FailedPrecondition, fsm.ReasonBarrierPending, "")
 	left, parsed := time.ParseDuration(detailsOf(err).info.GetMetadata()["remaining"])
-	if parsed != nil || left <= 0 || left > 200*time.Millisecond || detailsOf(err).retry.GetRetryDelay().AsDuration() != left {
+	if parsed != nil || left <= 0 || left > long || detailsOf(err).retry.GetRetryDelay().AsDuration() != left {
 		t.Errorf("%s are left, %v; retry after %v", left, parsed, detailsOf(err).retry)
 	}
 	var completed *quoratev1.CompleteMigrationResponse
 	attempt := 0
-	eventually(t, "the barrier has passed", func() bool {
+	testkit.Eventually(t, "the barrier has passed", func() bool {
 		attempt++
 		completed, err = partitions.CompleteMigration(ctx, &quoratev1.CompleteMigrationRequest{RequestId: fmt.Sprint("complete-", attempt), Partition: "p1"})
 		return err == nil
@@ -149,6 +159,7 @@ func TestPartitions(t *testing.T) {
 }
 
 func TestResolve(t *testing.T) {
+	t.Parallel()
 	_, partitions := openPartitions(t, Limits{}, "p1", "p2")
 	ctx := testContext(t)
 	for _, id := range []string{"begin", "cutover"} {
@@ -184,6 +195,7 @@ func TestResolve(t *testing.T) {
 }
 
 func TestPagesOfPartitions(t *testing.T) {
+	t.Parallel()
 	var ids []string
 	for i := range 25 {
 		ids = append(ids, fmt.Sprintf("p%02d", i))
@@ -246,6 +258,7 @@ func TestPagesOfPartitions(t *testing.T) {
 
 // TestPagesOfPartitionsAreLimitedInBytes lets a page hold less than was asked for, in an answer of which the next begins where it ended.
 func TestPagesOfPartitionsAreLimitedInBytes(t *testing.T) {
+	t.Parallel()
 	_, partitions := openPartitions(t, Limits{MaxPageBytes: 60}, "p1", "p2", "p3", "p4", "p5")
 	request := &quoratev1.ListPartitionsRequest{}
 	var all []string

@@ -57,7 +57,11 @@ func (s *simGroup) Apply(ctx context.Context, _ redundancy.Apply) (string, error
 }
 
 func openSimGroup(t *testing.T, hooks bool) *simGroup {
-	s := &simGroup{World: sim.NewWorld(5, node.LAN, node.Limits{}), t: t, hooks: hooks}
+	// An idle leader sends to each follower once per Commit, and simulating that is most of the
+	// cost here. The delay that a longer one adds is far below lasting.
+	timing := node.LAN
+	timing.Commit = 25 * time.Millisecond
+	s := &simGroup{World: sim.NewWorld(5, timing, node.Limits{}), t: t, hooks: hooks}
 	if hooks {
 		s.Applier = s
 	}

@@ -18,6 +18,7 @@ import (
 	"quorate/node"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func question(ids ...string) *quoratev1.StreamResolveRequest {
@@ -44,6 +45,7 @@ func ask[Q any](t *testing.T, stream interface{ Send(*Q) error }, questions ...*
 }
 
 func TestAnswersComeInTheOrderOfTheQuestions(t *testing.T) {
+	t.Parallel()
 	h, _ := openPartitions(t, Limits{}, "p1", "p2", "p3")
 	conn := h.dial(t, nil)
 	stream, err := quoratev1.NewPartitionServiceClient(conn).StreamResolve(testContext(t))
@@ -169,7 +171,7 @@ func TestQuestionsThatWaitTogetherShareOneConfirmation(t *testing.T) {
 	local := question("p10")
 	local.Request.Read = &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_LOCAL}
 	l.asked <- local
-	eventually(t, "all have been read", func() bool { return l.reads.Load() == 12 })
+	testkit.Eventually(t, "all have been read", func() bool { return l.reads.Load() == 12 })
 	close(leave)
 	for i := range 11 {
 		if answer := <-l.answers; answer.GetResponse().GetResolutions()[0].GetPartition() != fmt.Sprint("p", i) {
@@ -194,7 +196,7 @@ func TestQuestionsInFlightAreLimited(t *testing.T) {
 	for range 100 {
 		l.asked <- question("p1")
 	}
-	eventually(t, "as many were read as may be", func() bool { return l.reads.Load() == most })
+	testkit.Eventually(t, "as many were read as may be", func() bool { return l.reads.Load() == most })
 	leave <- struct{}{}
 	for taken := int64(1); taken <= 96; taken++ {
 		if n := l.reads.Load(); n > most+taken-1 {
@@ -207,7 +209,7 @@ func TestQuestionsInFlightAreLimited(t *testing.T) {
 			case leave <- struct{}{}:
 			}
 		}
-		eventually(t, "the next is read", func() bool { return l.reads.Load() == most+taken })
+		testkit.Eventually(t, "the next is read", func() bool { return l.reads.Load() == most+taken })
 	}
 	close(leave)
 	for range 4 {
@@ -217,6 +219,7 @@ func TestQuestionsInFlightAreLimited(t *testing.T) {
 }
 
 func TestAWrongQuestionEndsTheStreamAfterTheAnswersBeforeIt(t *testing.T) {
+	t.Parallel()
 	h, _ := openPartitions(t, Limits{}, "p1")
 	bounded := &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_BOUNDED}
 	for name, test := range map[string]struct {
@@ -258,6 +261,7 @@ func TestAReadThatFailsEndsTheStream(t *testing.T) {
 }
 
 func TestStreamsOfQuestionsAreLimitedAndEndWithTheServer(t *testing.T) {
+	t.Parallel()
 	h, _ := openPartitions(t, Limits{MaxQuestionStreams: 1, MaxWatches: 1}, "p1")
 	first := openResolve(t, h)
 	ask(t, first, question("p1"))
@@ -279,7 +283,7 @@ func TestStreamsOfQuestionsAreLimitedAndEndWithTheServer(t *testing.T) {
 	h.stop()
 	_, err = first.Recv()
 	assertRefused(t, err, codes.Unavailable, ReasonShuttingDown, "")
-	eventually(t, "the stream is counted out", func() bool { return h.questions.Load() == 0 })
+	testkit.Eventually(t, "the stream is counted out", func() bool { return h.questions.Load() == 0 })
 }
 
 // TestAnExpiredCertificateEndsItsStreams asks once before the certificate expires, and once after.

@@ -98,6 +98,7 @@ func TestWithoutSecrets(t *testing.T) {
 
 // TestSessionsAreShownNowhere uses sessions in every way, right and wrong, and then looks for them in all that the member ever says.
 func TestSessionsAreShownNowhere(t *testing.T) {
+	t.Parallel()
 	log := &logBuffer{}
 	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	h := serve(t, Config{Node: openGroup(t, 1, node.Limits{})[0], Logger: logger})

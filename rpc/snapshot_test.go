@@ -15,6 +15,7 @@ import (
 )
 
 func TestSnapshotIsOfOneRevisionAndForAdministrators(t *testing.T) {
+	t.Parallel()
 	people := newSite(t)
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Credentials: people.member})
 	operator := h.dial(t, people.operator)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestPublishPlanHistoryAndRollback(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	topologies := quoratev1.NewTopologyServiceClient(h.dial(t, nil))
 	ctx := testContext(t)
@@ -89,6 +90,7 @@ func TestDiffBeforeTheFirstPublish(t *testing.T) {
 }
 
 func TestARepeatedRequestGetsTheFirstAnswer(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	topologies := quoratev1.NewTopologyServiceClient(h.dial(t, nil))
 	ctx := testContext(t)
@@ -107,6 +109,7 @@ func TestARepeatedRequestGetsTheFirstAnswer(t *testing.T) {
 }
 
 func TestTwoPublishersRace(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	for round := range uint64(10) {
 		var racing sync.WaitGroup
@@ -134,6 +137,7 @@ func TestTwoPublishersRace(t *testing.T) {
 }
 
 func TestInvalidTopologiesNameTheField(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{})})
 	conn := h.dial(t, nil)
 	topologies := quoratev1.NewTopologyServiceClient(conn)
@@ -178,6 +182,7 @@ func TestInvalidTopologiesNameTheField(t *testing.T) {
 }
 
 func TestPagesOfTheHistoryHaveALimit(t *testing.T) {
+	t.Parallel()
 	h := serve(t, Config{Node: openNode(t, node.Limits{}), Limits: Limits{MaxPageBytes: 1}})
 	conn := h.dial(t, nil)
 	for i := range uint64(3) {
