@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 10m
-  build-tags: [upgrade]
+  build-tags: [upgrade, recipe]
 linters:
   default: none
   enable:
@@ -35,7 +35,7 @@ linters:
     forbidigo:
       forbid:
         - pattern: ^time\.(Now|Since|Until|After|AfterFunc|NewTimer|NewTicker|Tick|Sleep)$
-          msg: the state machine never reads a clock (platform.md, cluster time)
+          msg: the state machine never reads a clock
     nolintlint:
       require-explanation: true
       require-specific: true

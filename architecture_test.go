@@ -13,9 +13,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"quorate/fsm"
 )
 
 // listed is what `go list` says of one package.
@@ -88,7 +91,8 @@ var arrows = []struct {
 	{"opcua/session", nil, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/failover", []string{"opcua/session"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/interop", []string{"proto", "devgroup", "pki"}, "interop tests know members by their public APIs only"},
-	{"opcua", []string{"proto", "fsm", "node", "redundancy", "telemetry", "pki"}, "rpc, opcua and admin do not import each other"},
+	{"opcua/client", []string{"opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},
+	{"opcua/endpoint", []string{"proto", "fsm", "node", "redundancy", "telemetry", "pki", "opcua"}, "rpc, opcua and admin do not import each other"},
 	{"rpc", []string{"proto", "fsm", "node", "redundancy", "telemetry", "pki"}, "rpc, opcua and admin do not import each other"},
 	{"admin", []string{"proto", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
 	{"admin/browser", []string{"proto", "devgroup", "pki"}, "browser tests know members by their public APIs only"},
@@ -111,7 +115,12 @@ var arrows = []struct {
 	{"bench/opcua", []string{"devgroup", "bench/client", "bench/process", "opcua/wire"}, "it knows members by what they say on the wire"},
 	{"bench/siege", []string{"proto", "devgroup", "bench/client", "bench/process", "opcua/wire"}, "it knows members by what they say on the wire, and by their public APIs"},
 	{"cmd/quorate/migration", []string{"proto", "clock"}, "it drives migrations through the partition service alone, and knows no terminal, connection or process"},
-	{"cmd", []string{"proto", "fsm", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "the command wires everything together"},
+	{"input", nil, "it knows what people write, and nothing of what it means"},
+	{"member", []string{"proto", "fsm", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
+	{
+		"cmd", []string{"proto", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
+		"it is the command line alone: package member wires a member together",
+	},
 }
 
 func TestImportsPointOneWay(t *testing.T) {
@@ -250,5 +259,30 @@ func TestRepositorySpeaksOfQuorateAlone(t *testing.T) {
 				t.Errorf("%s names %q: no path of a machine and no host of a registry belongs in the repository", path, f)
 			}
 		}
+	})
+}
+
+// TestNodeKnowsNoResource keeps node to Raft: what belongs to a resource is registered in fsm, or
+// handed in as a duty. The resources that it may name are the state of Raft's own business.
+func TestNodeKnowsNoResource(t *testing.T) {
+	own := []string{"clock", "member", "group", "request"}
+	others := slices.DeleteFunc(fsm.ResourceNames(), func(name string) bool { return slices.Contains(own, name) })
+	named := regexp.MustCompile(`(?i)` + strings.Join(append(others, "generation", "migration"), "|"))
+	tracked(t, func(path string) {
+		if filepath.Dir(path) != "node" || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
+			return
+		}
+		fset := token.NewFileSet()
+		f, err := parser.ParseFile(fset, path, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(f, func(n ast.Node) bool {
+			// Raft's own lease of a leader, and "release", are no apply lease.
+			if id, ok := n.(*ast.Ident); ok && named.MatchString(strings.NewReplacer("LeaderLease", "", "elease", "").Replace(id.Name)) {
+				t.Errorf("%s: %s names a resource", fset.Position(id.Pos()), id.Name)
+			}
+			return true
+		})
 	})
 }

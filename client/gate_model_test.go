@@ -13,7 +13,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// modelGroup is what the leader of a group does with one instance and its gates (node/DESIGN.md, gate leases), as naively as it can be said: what is
+// modelGroup is what the leader of a group does with one instance and its gates (leases/DESIGN.md, gate leases), as naively as it can be said: what is
 // so now, and what the instance has been promised. Time passes only where the test says so.
 type modelGroup struct {
 	now      time.Duration

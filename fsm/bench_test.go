@@ -63,10 +63,10 @@ func crowded(b *testing.B) *State {
 	return s
 }
 
-// millionPartitions is how many partitions a group has to hold (partitions.md §5).
+// millionPartitions is how many partitions a group has to hold (docs/partitions.md).
 const millionPartitions = 1_000_000
 
-// BenchmarkMillionPartitions is what platform.md §9 asks of a million records: a capture in a millisecond (aim 10 µs), a write in a second (300 ms), a restore in
+// BenchmarkMillionPartitions measures what is asked of a million records: a capture in a millisecond (aim 10 µs), a write in a second (300 ms), a restore in
 // one and a half (500 ms), and a KiB for each (300 B); and what each look-up and each transition costs at that size.
 func BenchmarkMillionPartitions(b *testing.B) {
 	before := heap()

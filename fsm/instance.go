@@ -12,7 +12,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// instances holds the processes that check gates and are known (partitions.md §2). The gate leases that they hold are volatile and not here: the leader
+// instances holds the processes that check gates and are known (docs/partitions.md). The gate leases that they hold are volatile and not here: the leader
 // grants them, and gives its word in each command that would make what they know wrong that none stands (gate.go). What is here tells a new
 // leader whether any can, and whom an early completion has to hear from.
 type instances struct {

@@ -14,7 +14,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// leases holds the apply leases (redundancy.md §6). An open lease has one or more windows: nested and concurrent applies
+// leases holds the apply leases (docs/redundancy.md). An open lease has one or more windows: nested and concurrent applies
 // under one key. A server may hold leases of several keys at once, but at most one server of a set holds any. A lease counts for
 // the set that its server was in when it began as well as for the one that it is in now, so that moving a server by a publish
 // frees neither.

@@ -81,7 +81,7 @@ const (
 	// MaxPartitionScan is the most partitions that one page of a list looks at.
 	MaxPartitionScan = 100_000
 
-	// DefaultDrainBarrier is the drain barrier, and the least one, until an administrator sets others (partitions.md §2). It has to be at least as
+	// DefaultDrainBarrier is the drain barrier, and the least one, until an administrator sets others (docs/partitions.md). It has to be at least as
 	// long as the longest time-out of any write.
 	DefaultDrainBarrier = 30 * time.Second
 	// MinDrainBarrier and MaxDrainBarrier bound what can be set.

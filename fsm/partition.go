@@ -14,7 +14,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// partitions holds where each partition lives (partitions.md). Each transition raises a partition's epoch by one; whoever gives a partition a
+// partitions holds where each partition lives (docs/partitions.md). Each transition raises a partition's epoch by one; whoever gives a partition a
 // new owner or phase does it with the leader's word that nobody answers for the old one from memory (see gate.go). partition_migrate.go moves them.
 type partitions struct {
 	byID tree.Map[string, partition]

@@ -50,7 +50,7 @@ func formatSame(v *quoratev1.Partition) string {
 	return out
 }
 
-// compare fails unless a state says what the model says, and unless what it has said so far keeps the promises of partitions.md §4.
+// compare fails unless a state says what the model says, and unless what it has said so far keeps the promises of docs/partitions.md.
 func (p *modelPartitions) compare(t *rapid.T, s *State, events []*quoratev1.Event) {
 	for _, id := range partitionIDs {
 		have := "none"

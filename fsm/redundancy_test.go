@@ -215,7 +215,7 @@ func TestThousandPublishes(t *testing.T) {
 }
 
 // plant is what happens outside of the state machine: servers that work under generations and hold serving leases, and a leader that
-// grants them by redundancy.md §2. It is what the rules of AssignServing have to make safe.
+// grants them by docs/redundancy.md. It is what the rules of AssignServing have to make safe.
 type plant struct {
 	*State
 	works map[string]uint64 // The generation that a server's level is made under.

@@ -14,7 +14,7 @@ import (
 )
 
 // rollouts holds, for each set of the current topology, how far the last generation that changed it (or was forced) has come: it is
-// applied by one server after the other, Backups first (redundancy.md §6). apply_rollout.go says what a publish makes of them.
+// applied by one server after the other, Backups first (docs/redundancy.md). rollout_publish.go says what a publish makes of them.
 type rollouts struct {
 	bySet tree.Map[string, *quoratev1.Rollout]
 }

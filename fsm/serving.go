@@ -13,7 +13,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// servings holds the serving rights (redundancy.md §2): for each server that has one, which set it may serve. The right says whom
+// servings holds the serving rights (docs/redundancy.md): for each server that has one, which set it may serve. The right says whom
 // the leader may grant a Healthy serving lease; the leases themselves are volatile and not here. A server has at most one right, and
 // a set at most one server with a right for it.
 //

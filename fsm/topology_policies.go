@@ -69,7 +69,7 @@ type bandRow struct {
 	BandLevels
 }
 
-// standardLevels is the table of redundancy.md §2 as far as a policy may change it.
+// standardLevels is the table of docs/redundancy.md as far as a policy may change it.
 var standardLevels = []bandRow{
 	{BandAuthoritative, BandLevels{255, 100}},
 	{BandIsolated, BandLevels{230, 80}},

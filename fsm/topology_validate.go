@@ -18,7 +18,7 @@ const (
 	RoleBackup  = "Backup"
 )
 
-// ValidateTopology checks a draft against the rules of redundancy.md §1 and against the state, and returns it in normal
+// ValidateTopology checks a draft against the rules of docs/redundancy.md and against the state, and returns it in normal
 // form: a copy with every default written out. The refusal names the first field that is wrong. Plan and publish both use it.
 func ValidateTopology(s *State, draft *quoratev1.Topology) (*quoratev1.Topology, *Refusal) {
 	t, r := normalise(draft)

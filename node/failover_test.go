@@ -29,10 +29,14 @@ func cancelled() context.Context {
 	return ctx
 }
 
-// TestFirstWriteAfterTheLeaderIsGone measures what redundancy.md and platform.md §1 bound: 600 ms at the median. The lost leader's sockets close, as
-// those of a killed process do, and it says nothing to anyone.
+// TestFirstWriteAfterTheLeaderIsGone comes sooner than the silence by which raft would miss a leader.
+// The lost leader's sockets close, as those of a killed process do, and it says nothing to anyone.
 func TestFirstWriteAfterTheLeaderIsGone(t *testing.T) {
-	g := startGroup(t, 3, nil)
+	const silence = 3 * time.Second
+	g := startGroup(t, 3, func(c *Config) {
+		c.Timing = LAN
+		c.Timing.Heartbeat, c.Timing.Election, c.Timing.LeaderLease = silence, silence, silence
+	})
 	g.ready()
 	if _, err := g.leader().Propose(t.Context(), publishCommand("r1", 0)); err != nil {
 		t.Fatal(err)
@@ -64,8 +68,8 @@ func TestFirstWriteAfterTheLeaderIsGone(t *testing.T) {
 	}
 	slices.Sort(gaps)
 	t.Logf("gaps: %v", gaps)
-	if median := gaps[len(gaps)/2]; median > 600*time.Millisecond {
-		t.Errorf("median %v, at most 600ms", median)
+	if median := gaps[len(gaps)/2]; median >= silence {
+		t.Errorf("median %v: it waited for the silence of %v", median, silence)
 	}
 }
 

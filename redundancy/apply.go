@@ -43,7 +43,7 @@ var (
 	errSuperseded = errors.New("interrupted, and superseded by another generation")
 )
 
-// apply takes this server's turn in each roll-out, and hands roles over where that is due (redundancy.md §6).
+// apply takes this server's turn in each roll-out, and hands roles over where that is due (docs/redundancy.md).
 func (m *Manager) apply(ctx context.Context) {
 	look := time.NewTicker(applyLook)
 	defer look.Stop()

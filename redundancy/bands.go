@@ -13,7 +13,7 @@ const (
 	Backup  = fsm.RoleBackup
 )
 
-// Band is a named ServiceLevel value (redundancy.md §2). Bands are ordered as in the table there, the best first.
+// Band is a named ServiceLevel value (docs/redundancy.md). Bands are ordered as in the table there, the best first.
 type Band uint8
 
 // The bands.

@@ -6,7 +6,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// inconsistencies returns the contradictions between what a generation declares and what is seen at run time (redundancy.md §5). Both sides find them,
+// inconsistencies returns the contradictions between what a generation declares and what is seen at run time (docs/redundancy.md). Both sides find them,
 // each by its own probes. One stands until a good probe finds that the peer agrees, also while the peer can't be reached: silence is no agreement.
 //
 // What a peer says under a generation is compared with that generation only. Its ApplicationUri is a fact about it under any.

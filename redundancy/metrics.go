@@ -26,7 +26,7 @@ func (m *Manager) reading() reading {
 	}
 }
 
-// measure registers how fit this server is and what it sees of the others. The names of the first three are given by redundancy.md §8.
+// measure registers how fit this server is and what it sees of the others. The names of the first three are those that existing dashboards use.
 func (m *Manager) measure(metrics *telemetry.Metrics) error {
 	return telemetry.Register(metrics, m.reading,
 		telemetry.Gauge("ot_opcua_service_level", "ServiceLevel that this server advertises at this moment, 0 to 255.", func(r reading) byte { return r.level.Value }),

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// recovery is the way back from a fault (redundancy.md §4): it lasts for the dwell and until the self-test node was read once.
+// recovery is the way back from a fault (docs/redundancy.md): it lasts for the dwell and until the self-test node was read once.
 // It is off in a member that has never served.
 type recovery struct {
 	dwell   time.Duration

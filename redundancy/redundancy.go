@@ -1,7 +1,7 @@
 // Package redundancy decides how fit a server is: it turns the replicated state, the server's serving lease and what the
 // probes see of the other servers into the ServiceLevel that this member's OPC UA endpoint advertises.
 //
-// The decision itself is [Evaluate], a pure function of [Inputs] over the band table of redundancy.md §2; nothing else
+// The decision itself is [Evaluate], a pure function of [Inputs] over the band table of docs/redundancy.md; nothing else
 // computes a level, so that `topology plan` predicts exactly what servers will do. The [Manager] gathers the inputs of
 // one member. It looks again whenever the state machine applied something, a probe came back or time passed, and tells its
 // subscribers when the level moved. What depends on the moment — whether the serving lease still runs, whether the
@@ -68,7 +68,7 @@ type Config struct {
 	Group  Group
 	Prober Prober
 	// ApplicationURI is what this member's own OPC UA certificate says. A topology that declares another one for its server is
-	// an inconsistency (redundancy.md §5). Empty means that it is not compared.
+	// an inconsistency (docs/redundancy.md). Empty means that it is not compared.
 	ApplicationURI string
 	// EndpointURL is where this member's own OPC UA endpoint listens: the self-test node is read through it.
 	EndpointURL string

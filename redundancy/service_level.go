@@ -67,7 +67,7 @@ type Inputs struct {
 	Policies Policies
 	// Recovering: the server is back from a fault, and its dwell or its self-test read is outstanding.
 	Recovering bool
-	// Inconsistencies are the contradictions that were found at run time (redundancy.md §5), for people.
+	// Inconsistencies are the contradictions that were found at run time (docs/redundancy.md), for people.
 	Inconsistencies []string
 	// Fault is why the server has no data, or NoFault.
 	Fault Fault

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -16,7 +17,7 @@ import (
 // appliers has the members of a real node say that they can apply roll-outs, and proposes what their servers would.
 type appliers struct {
 	t    *testing.T
-	node *node.Node
+	node *leases.Node
 }
 
 func openAppliers(t *testing.T) *appliers {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -89,7 +90,7 @@ const (
 func benchPartition(i int) string { return fmt.Sprintf("partition-%07d", i) }
 
 // fill creates the partitions of benchmarks.
-func fill(b *testing.B, n *node.Node) {
+func fill(b *testing.B, n *leases.Node) {
 	b.Helper()
 	failures := make(chan error)
 	batches := benchPartitions / 1000
@@ -123,7 +124,7 @@ func benchGroups(b *testing.B, run func(b *testing.B, leader *harness)) {
 	for _, size := range []int{1, 3} {
 		b.Run(fmt.Sprint("members=", size), func(b *testing.B) {
 			group := openGroup(b, size, node.Limits{})
-			leader := group[slices.IndexFunc(group, func(n *node.Node) bool { return n.IsLeader() })]
+			leader := group[slices.IndexFunc(group, func(n *leases.Node) bool { return n.IsLeader() })]
 			fill(b, leader)
 			run(b, serve(b, Config{Node: leader}))
 		})

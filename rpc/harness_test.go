@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorate/fsm"
+	"quorate/leases"
 	"quorate/node"
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -43,7 +44,7 @@ func testContext(t testing.TB) context.Context {
 
 // openGroup starts a group of real members, m1 and so on, and waits until they are ready. That
 // takes an election time-out of idle waiting, so the tests that call it run in parallel.
-func openGroup(t testing.TB, size int, limits node.Limits) []*node.Node {
+func openGroup(t testing.TB, size int, limits node.Limits) []*leases.Node {
 	t.Helper()
 	logger := slog.New(slog.DiscardHandler)
 	var transports []node.Transport
@@ -56,9 +57,9 @@ func openGroup(t testing.TB, size int, limits node.Limits) []*node.Node {
 		transports = append(transports, transport)
 		voters = append(voters, node.BootstrapMember{ID: fmt.Sprint("m", i+1), RaftAddress: transport.Advertised()})
 	}
-	var group []*node.Node
+	var group []*leases.Node
 	for i, transport := range transports {
-		n, err := node.Open(node.Config{
+		n, err := leases.Open(node.Config{
 			ID: voters[i].ID, DataDir: t.TempDir(), Transport: transport, Logger: logger, Limits: limits, Bootstrap: voters,
 			Announce: &logv1.AnnounceMember{Version: "test", CommandVersion: fsm.CommandVersion},
 		})
@@ -84,7 +85,7 @@ func openGroup(t testing.TB, size int, limits node.Limits) []*node.Node {
 }
 
 // openNode starts a real member, alone in its group, which knows of a learner m2 that does not run.
-func openNode(t testing.TB, limits node.Limits) *node.Node {
+func openNode(t testing.TB, limits node.Limits) *leases.Node {
 	t.Helper()
 	n := openGroup(t, 1, limits)[0]
 	addAbsent(t, n, "m2")
@@ -98,7 +99,7 @@ func openNewcomer(t testing.TB, id string) (address string, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(node.Config{ID: id, DataDir: t.TempDir(), Transport: transport})
+	n, err := leases.Open(node.Config{ID: id, DataDir: t.TempDir(), Transport: transport})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +111,7 @@ func openNewcomer(t testing.TB, id string) (address string, stop func()) {
 }
 
 // addAbsent adds a learner that ends once it is in.
-func addAbsent(t testing.TB, n *node.Node, id string) {
+func addAbsent(t testing.TB, n *leases.Node, id string) {
 	t.Helper()
 	address, stop := openNewcomer(t, id)
 	defer stop()

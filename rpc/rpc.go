@@ -37,7 +37,7 @@ import (
 	"quorate/telemetry"
 )
 
-// Node is the member of the group that this package serves, as *node.Node gives it.
+// Node is the member of the group that this package serves, as *leases.Node gives it.
 type Node interface {
 	// ID returns the member's id.
 	ID() string

@@ -52,7 +52,8 @@ func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.P
 	publish := &logv1.PublishTopology{
 		ExpectedGeneration: view.State.CurrentGeneration().GetNumber(), Topology: draft, Force: request.GetForce(),
 	}
-	if refusal := view.State.Accepts(&logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: publish}}); refusal != nil {
+	admitted := view.State.Admit(&logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: publish}})
+	if refusal := fsm.RefusalOf(admitted.Outcome); refusal != nil {
 		return nil, refusal
 	}
 	rollouts, err := planRollouts(view.State, publish)

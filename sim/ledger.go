@@ -7,7 +7,7 @@ import (
 )
 
 // Ledger has what happened to partitions as seen from outside, by one clock: when each epoch can have been the current one, what each gate check
-// answered, and where each write landed. It finds what must not be (partitions.md §4).
+// answered, and where each write landed. It finds what must not be (docs/partitions.md).
 type Ledger struct {
 	mu       sync.Mutex
 	stays    map[string][]Stay

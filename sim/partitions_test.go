@@ -33,7 +33,7 @@ func runPartitions(t *testing.T, seed uint64, mutant GateMutant, length time.Dur
 	return result
 }
 
-// TestNoMisplacedWrite is the promise of partitions.md §4, INV-M1 to M4: writers with and without gate leases, while partitions migrate and things break.
+// TestNoMisplacedWrite is the promise of docs/partitions.md, INV-M1 to M4: writers with and without gate leases, while partitions migrate and things break.
 func TestNoMisplacedWrite(t *testing.T) {
 	var all PartitionResult
 	for i := range *seeds {

@@ -46,7 +46,7 @@ func runServing(t *testing.T, seed uint64, mutant Mutant, length time.Duration) 
 	return result
 }
 
-// TestNoTwoHealthy is the promise of redundancy.md §2: no two servers of a set ever advertise a Healthy level at the same instant. Many seeds of
+// TestNoTwoHealthy is the promise of docs/redundancy.md: no two servers of a set ever advertise a Healthy level at the same instant. Many seeds of
 // publishes and faults, with an observer outside of the group.
 func TestNoTwoHealthy(t *testing.T) {
 	standIns, swapped := 0, 0

@@ -220,7 +220,7 @@ func (h *Histogram) Observe(d time.Duration) {
 }
 
 var (
-	// The three ot_opcua_ metrics are named by redundancy.md §8; all others are quorate_.
+	// The three ot_opcua_ metrics have the names that existing dashboards use; all others are quorate_.
 	nameForm  = regexp.MustCompile(`^(quorate|ot_opcua)(_[a-z0-9]+)+$`)
 	labelForm = regexp.MustCompile(`^[a-z]+(_[a-z]+)*$`)
 )

@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"github.com/spf13/cobra"
+
+	"quorate/member"
 )
 
 func newConfig(o *options) *cobra.Command {
@@ -45,14 +47,14 @@ The file may be named as for serve too, by --config.`,
 		case file == "":
 			return errors.New("FILE: missing")
 		}
-		s, err := loadSettings(file, os.Environ(), set)
+		s, err := member.LoadSettings(file, os.Environ(), set)
 		if err != nil {
 			return err
 		}
-		if _, err := s.loadCredentials(); err != nil {
+		if _, err := s.LoadCredentials(); err != nil {
 			return err
 		}
-		effective := s.effective()
+		effective := s.Effective()
 		answer := map[string]any{"file": file, "member": s.Member, "settings": effective, "valid": true}
 		return o.showPlain(answer, func(p *printer) {
 			p.line("%s is valid: member %s of site %s", file, s.Member, s.Site)
@@ -75,7 +77,7 @@ func addSetFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil, "`KEY=VALUE` of a setting, over the environment and the file; repeatable")
 	must(cmd.RegisterFlagCompletionFunc("set", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var keys []string
-		for _, key := range sortedKeys(settingKeys()) {
+		for _, key := range sortedKeys(member.SettingKeys()) {
 			keys = append(keys, key+"=")
 		}
 		return keys, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp

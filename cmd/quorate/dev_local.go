@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 
+	"quorate/member"
 	"quorate/node"
 )
 
@@ -17,7 +18,7 @@ type localGroup struct {
 	watchers sync.WaitGroup
 	ended    chan struct{}
 
-	members []*member
+	members []*member.Member
 	logs    []*os.File
 }
 
@@ -36,19 +37,19 @@ func (g *localGroup) start() error {
 			return fmt.Errorf("log of %s: %w", m.ID, err)
 		}
 		g.logs = append(g.logs, log)
-		running, err := openMember(m.settings, newLogger(m.settings, log))
+		running, err := member.Open(m.settings, buildVersion(), member.NewLogger(m.settings, log))
 		if err != nil {
 			return fmt.Errorf("member %s: %w", m.ID, err)
 		}
 		g.members = append(g.members, running)
 		g.watchers.Go(func() {
 			select {
-			case err := <-running.failed():
+			case err := <-running.Failed():
 				if errors.Is(err, node.ErrRemoved) {
 					// It ends, as its process would, and the others go on.
 					ctx, cancel := context.WithTimeout(context.Background(), devStopLimit)
 					defer cancel()
-					if err = running.stop(ctx); err == nil {
+					if err = running.Stop(ctx); err == nil {
 						return
 					}
 				}
@@ -69,8 +70,8 @@ func (g *localGroup) stop() error {
 	errs := make([]error, len(g.members))
 	var stopping sync.WaitGroup
 	for i, running := range g.members {
-		if !running.stopping.Load() {
-			stopping.Go(func() { errs[i] = running.stop(ctx) })
+		if !running.Stopping() {
+			stopping.Go(func() { errs[i] = running.Stop(ctx) })
 		}
 	}
 	stopping.Wait()

@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"quorate/fsm"
+	"quorate/member"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 )
@@ -51,7 +52,7 @@ type devMember struct {
 	OPCUA string `json:"opcua"`
 
 	dir      string
-	settings *settings
+	settings *member.Settings
 	document []byte
 }
 
@@ -77,7 +78,7 @@ func planDev(f *devFlags) (*devPlan, error) {
 	if f.basePort < 0 || f.basePort > 65535-40 {
 		return nil, fmt.Errorf("--base-port: must be from 1 to %d, got %d", 65535-40, f.basePort)
 	}
-	values, err := flagValues(f.set)
+	values, err := member.FlagValues(f.set)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +151,7 @@ func (p *devPlan) member(i int, f *devFlags, overrides map[string]any) (*devMemb
 		return nil, fmt.Errorf("write the configuration of %s: %w", id, err)
 	}
 	m := &devMember{ID: id, PID: os.Getpid(), GRPC: grpc, HTTP: http, OPCUA: "opc.tcp://" + opcua, dir: p.dir, document: document}
-	if m.settings, err = parseSettings(document); err != nil {
+	if m.settings, err = member.ParseSettings(document); err != nil {
 		return nil, fmt.Errorf("--set: %w", err)
 	}
 	return m, nil
@@ -200,7 +201,7 @@ func (m *devMember) sameGroup() error {
 	if err != nil {
 		return fmt.Errorf("--data: %w", err)
 	}
-	s, err := parseSettings(before)
+	s, err := member.ParseSettings(before)
 	if err != nil {
 		return fmt.Errorf("--data: %s: %w", m.configFile(), err)
 	}

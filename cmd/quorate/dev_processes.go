@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"quorate/member"
 )
 
 // noticeWriter writes what happens to the members, line by line, from several goroutines.
@@ -166,8 +168,8 @@ func (g *processGroup) restarted() bool {
 // withoutSettings removes the settings from an environment: they would override what dev wrote into the members' files.
 func withoutSettings(environment []string) []string {
 	known := map[string]bool{}
-	for key := range settingKeys() {
-		known[variableName(key)] = true
+	for key := range member.SettingKeys() {
+		known[member.VariableName(key)] = true
 	}
 	kept := make([]string, 0, len(environment))
 	for _, variable := range environment {

@@ -14,6 +14,8 @@ import (
 
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
+
+	"quorate/testkit"
 )
 
 func TestDefaultPorts(t *testing.T) {
@@ -61,10 +63,7 @@ func TestDemoTopology(t *testing.T) {
 func TestLocalGroupLeavesNothingBehind(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	defer http.DefaultClient.CloseIdleConnections()
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	f := &devFlags{members: 3, basePort: base, data: t.TempDir(), demo: true}
 	plan, err := planDev(f)
 	if err != nil {
@@ -113,10 +112,7 @@ func TestLocalGroupLeavesNothingBehind(t *testing.T) {
 }
 
 func TestReadyGivesUpWithTheReason(t *testing.T) {
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	plan, err := planDev(&devFlags{members: 1, basePort: base, data: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

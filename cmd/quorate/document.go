@@ -10,12 +10,11 @@ import (
 	"os"
 	"sort"
 	"strings"
-	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -24,8 +23,6 @@ const maxDocumentBytes = 4 << 20
 
 // An error is one line that people read, however large the document is.
 const (
-	// maxQuoted is how many characters of a wrong key or value an error shows.
-	maxQuoted = 64
 	// maxParserText is how many characters it shows of what the parser says, which quotes as well.
 	maxParserText = 256
 	// maxProblems is how many wrong fields it names.
@@ -63,9 +60,9 @@ func readTopology(stdin io.Reader, name string) (*quoratev1.Topology, error) {
 // parseTopology parses a document whose schema is the protobuf message. JSON is YAML too, so there is one way for both.
 // Keys are snake_case or lowerCamelCase, as protobuf's JSON form has it; any other key is an error that names it.
 func parseTopology(raw []byte) (*quoratev1.Topology, error) {
-	tree, err := parseYAML(raw)
+	tree, err := input.ParseYAML(raw)
 	if err != nil {
-		return nil, fmt.Errorf("not a YAML or JSON document: %s", clip(err.Error(), maxParserText))
+		return nil, fmt.Errorf("not a YAML or JSON document: %s", input.Clip(err.Error(), maxParserText))
 	}
 	if tree == nil {
 		return nil, errors.New("the topology document is empty")
@@ -89,20 +86,6 @@ func parseTopology(raw []byte) (*quoratev1.Topology, error) {
 	return topology, nil
 }
 
-// parseYAML parses one YAML document, nil where there is nothing in it. A key given twice and a second document are errors:
-// either would be silently dropped.
-func parseYAML(raw []byte) (any, error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(raw))
-	var tree, more any
-	if err := decoder.Decode(&tree); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	if err := decoder.Decode(&more); !errors.Is(err, io.EOF) {
-		return nil, errors.New("more than one document")
-	}
-	return tree, nil
-}
-
 // checkMessage compares the tree with the message's fields, so that every wrong key and value is named by its path. The
 // parser behind it would name one, by its place in a text that the user never saw.
 func checkMessage(path string, tree any, message protoreflect.MessageDescriptor, problems *[]string) {
@@ -111,7 +94,7 @@ func checkMessage(path string, tree any, message protoreflect.MessageDescriptor,
 	}
 	fields, ok := tree.(map[string]any)
 	if !ok {
-		*problems = append(*problems, fmt.Sprintf("%s: must be a mapping, got %s", orTop(path), describe(tree)))
+		*problems = append(*problems, fmt.Sprintf("%s: must be a mapping, got %s", orTop(path), input.Describe(tree)))
 		return
 	}
 	keys := make([]string, 0, len(fields))
@@ -120,7 +103,7 @@ func checkMessage(path string, tree any, message protoreflect.MessageDescriptor,
 	}
 	sort.Strings(keys)
 	for _, key := range keys {
-		at := join(path, clip(key, maxQuoted))
+		at := input.Path(path, input.Clip(key, input.MaxQuoted))
 		field := message.Fields().ByJSONName(key)
 		if field == nil {
 			field = message.Fields().ByTextName(key)
@@ -143,7 +126,7 @@ func checkField(path string, value any, field protoreflect.FieldDescriptor, prob
 	}
 	list, ok := value.([]any)
 	if !ok {
-		*problems = append(*problems, fmt.Sprintf("%s: must be a list, got %s", path, describe(value)))
+		*problems = append(*problems, fmt.Sprintf("%s: must be a list, got %s", path, input.Describe(value)))
 		return
 	}
 	for i, element := range list {
@@ -165,11 +148,11 @@ func checkValue(path string, value any, field protoreflect.FieldDescriptor, prob
 		checkMessage(path, value, field.Message(), problems)
 	case protoreflect.StringKind:
 		if _, ok := value.(string); !ok {
-			*problems = append(*problems, fmt.Sprintf("%s: must be text, got %s", path, describe(value)))
+			*problems = append(*problems, fmt.Sprintf("%s: must be text, got %s", path, input.Describe(value)))
 		}
 	case protoreflect.Uint32Kind:
 		if n, ok := value.(int); !ok || n < 0 || n > math.MaxUint32 {
-			*problems = append(*problems, fmt.Sprintf("%s: must be a number from 0 to %d, got %s", path, uint32(math.MaxUint32), describe(value)))
+			*problems = append(*problems, fmt.Sprintf("%s: must be a number from 0 to %d, got %s", path, uint32(math.MaxUint32), input.Describe(value)))
 		}
 	}
 }
@@ -179,27 +162,6 @@ func orTop(path string) string {
 		return "the document"
 	}
 	return path
-}
-
-func describe(value any) string {
-	switch v := value.(type) {
-	case map[string]any, map[any]any:
-		return "a mapping"
-	case []any:
-		return "a list"
-	case string:
-		return fmt.Sprintf("the text %q", clip(v, maxQuoted))
-	default:
-		return fmt.Sprint(v)
-	}
-}
-
-// clip cuts a text of a document or of its parser, which may be as long as the document, to what fits into an error.
-func clip(text string, limit int) string {
-	if shown := []rune(text[:min(len(text), (limit+1)*utf8.UTFMax)]); len(shown) > limit {
-		return string(shown[:limit]) + "…"
-	}
-	return text
 }
 
 func knownKeys(message protoreflect.MessageDescriptor) string {
@@ -225,3 +187,6 @@ func formatTopology(topology *quoratev1.Topology, format string) ([]byte, error)
 	}
 	return text.Bytes(), nil
 }
+
+// closeQuietly closes a file that was only read: nothing can be lost any more.
+func closeQuietly(file io.Closer) { _ = file.Close() }

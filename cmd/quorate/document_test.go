@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -72,10 +73,10 @@ func TestDocumentErrorsNameTheField(t *testing.T) {
 // Whatever is wrong with a long document, the error is a line that people can read.
 func TestDocumentErrorsAreShort(t *testing.T) {
 	long := strings.Repeat("ä", 2000)
-	cut := strings.Repeat("ä", maxQuoted) + "…"
+	cut := strings.Repeat("ä", input.MaxQuoted) + "…"
 	for _, test := range []struct{ document, want string }{
-		{long, "the document: must be a mapping, got the text \"" + strings.Repeat("ä", maxQuoted) + "…\""},
-		{"sets: " + long[:2*maxQuoted], "got the text \"" + long[:2*maxQuoted] + "\""},
+		{long, "the document: must be a mapping, got the text \"" + strings.Repeat("ä", input.MaxQuoted) + "…\""},
+		{"sets: " + long[:2*input.MaxQuoted], "got the text \"" + long[:2*input.MaxQuoted] + "\""},
 		{"sets: [{" + long + ": 1}]", "not a YAML or JSON document"},
 		{"sets: [{? " + long + " : 1}]", "sets[0]." + cut + ": unknown key"},
 		{"sets: *" + strings.Repeat("a", 2000), "unknown anchor"},

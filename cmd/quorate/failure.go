@@ -17,7 +17,7 @@ import (
 	"quorate/rpc"
 )
 
-// Exit codes of every command (platform.md §7).
+// Exit codes of every command.
 const (
 	// exitDone: what was asked for is done.
 	exitDone = 0

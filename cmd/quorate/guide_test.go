@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"quorate/testkit"
 )
 
 // guideLimit bounds the whole guide, three failed probes of two seconds each included.
@@ -23,10 +25,7 @@ func TestGuideWorksAsTyped(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), guideLimit)
 	defer cancel()
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	dev := exec.CommandContext(ctx, "quorate", "dev", "--processes", "--base-port", strconv.Itoa(base), "--data", t.TempDir())
 	dev.Stderr = os.Stderr
 	stdout, err := dev.StdoutPipe()

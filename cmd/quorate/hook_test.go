@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"quorate/cmd/quorate/migration"
+	"quorate/testkit"
 )
 
 func TestSplitWords(t *testing.T) {
@@ -149,9 +150,7 @@ func TestStoppedHookIsGone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		deadline, done := context.WithTimeout(t.Context(), conditionLimit)
-		eventually(deadline, t, name+" is gone", func() bool { return processGone(pid) })
-		done()
+		testkit.Eventually(t, name+" is gone", func() bool { return processGone(pid) })
 	}
 	err := runHook(t.Context(), t, 100*time.Millisecond, time.Second, "sleep 300", nil)
 	if err == nil || err.Error() != "it took longer than 100ms" {

@@ -6,9 +6,8 @@
 //
 // How the files hang together: each noun has one file of commands (topology.go, lease.go, …), which stands on three
 // shared parts: connection.go finds a member that answers and repeats what is safe to repeat, output.go prints a table,
-// JSON or YAML, and failure.go turns what went wrong into one line and an exit code. settings.go is the configuration of
-// one member. run.go builds a running member out of the packages node, redundancy, rpc and opcua; serve.go runs one of
-// them and dev.go several, in this process or each in its own.
+// JSON or YAML, and failure.go turns what went wrong into one line and an exit code. serve.go runs one member
+// (package member) and dev.go several, in this process or each in its own.
 package main
 
 import (

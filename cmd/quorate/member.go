@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/member"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -137,7 +138,7 @@ func newMemberAdd(o *options) *cobra.Command {
 		Short: "Add a member without a vote (a learner), or give a known one a new address; it must run there",
 		Args:  cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if err := checkHostPort(arguments[1]); err != nil {
+			if err := member.CheckHostPort(arguments[1]); err != nil {
 				return fmt.Errorf("RAFT_ADDRESS: %w", err)
 			}
 			return o.member(func(client quoratev1.MemberServiceClient) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
+	"quorate/member"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
 )
@@ -30,7 +31,7 @@ It stays in the topology. The other voters must have a leader. If this command i
 	cmd.RunE = func(cmd *cobra.Command, arguments []string) error {
 		request := &quoratev1.ReplaceMemberRequest{Id: arguments[0]}
 		if len(arguments) > 1 {
-			if err := checkHostPort(arguments[1]); err != nil {
+			if err := member.CheckHostPort(arguments[1]); err != nil {
 				return fmt.Errorf("RAFT_ADDRESS: %w", err)
 			}
 			request.RaftAddress = arguments[1]

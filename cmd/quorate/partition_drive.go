@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorate/cmd/quorate/migration"
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -231,7 +232,7 @@ func printOutcomes(p *printer, ends []migrated) {
 		case string(migration.Interrupted), string(migration.NotBegun):
 			result.colour = warn
 		}
-		rows = append(rows, text(e.Partition, result, e.Phase, e.Placement, e.To, e.Epoch, fmt.Sprintf("%.1fs", e.Seconds), clip(e.Error, maxParserText)))
+		rows = append(rows, text(e.Partition, result, e.Phase, e.Placement, e.To, e.Epoch, fmt.Sprintf("%.1fs", e.Seconds), input.Clip(e.Error, maxParserText)))
 	}
 	p.table([]string{"PARTITION", "RESULT", "PHASE", "AT", "TO", "EPOCH", "TOOK", "ERROR"}, rows)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/fsm"
+	"quorate/input"
 )
 
 // partitionID is what ids of partitions, placements and instances look like.
@@ -25,7 +26,7 @@ func addIDFileFlag(cmd *cobra.Command, file *string) {
 // checkPartitionID refuses what can be no id of a partition or placement, before anything is sent.
 func checkPartitionID(what, id string) error {
 	if !partitionID.MatchString(id) {
-		return fmt.Errorf("%s: must be 1 to 64 of a-z, 0-9, '-', '_' and '.', beginning with a letter or digit, got %q", what, clip(id, maxQuoted))
+		return fmt.Errorf("%s: must be 1 to 64 of a-z, 0-9, '-', '_' and '.', beginning with a letter or digit, got %q", what, input.Clip(id, input.MaxQuoted))
 	}
 	return nil
 }

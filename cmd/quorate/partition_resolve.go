@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/quorate/migration"
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -75,7 +76,7 @@ func unknownPartitions(resolutions []*quoratev1.Resolution) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	return &serverError{fmt.Errorf("%d of %d partitions are not there: %s", len(unknown), len(resolutions), clip(strings.Join(unknown, ", "), maxParserText))}
+	return &serverError{fmt.Errorf("%d of %d partitions are not there: %s", len(unknown), len(resolutions), input.Clip(strings.Join(unknown, ", "), maxParserText))}
 }
 
 func newPartitionCheck(o *options) *cobra.Command {

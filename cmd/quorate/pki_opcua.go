@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/member"
 	"quorate/opcua/certstore"
 )
 
@@ -32,9 +33,9 @@ func (f *folderFlags) open() (*certstore.Store, error) {
 		return nil, err
 	}
 	if f.users {
-		return certstore.Open(usersDir(f.dataDir), certstore.Options{Use: certstore.User})
+		return certstore.Open(member.UsersDir(f.dataDir), certstore.Options{Use: certstore.User})
 	}
-	return certstore.Open(opcuaDir(f.dataDir), certstore.Options{})
+	return certstore.Open(member.OPCUADir(f.dataDir), certstore.Options{})
 }
 
 func checkDataDir(dir string) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/member"
 	"quorate/opcua/certstore"
 	"quorate/opcua/login"
 	"quorate/opcua/server"
@@ -49,7 +50,7 @@ password is the first line of a file, or of standard input; only a hash of it is
 		if err := checkDataDir(*dataDir); err != nil {
 			return err
 		}
-		user, file := login.User{Name: arguments[0], Role: role}, userFile(*dataDir)
+		user, file := login.User{Name: arguments[0], Role: role}, member.UserFile(*dataDir)
 		switch {
 		case passwordFile != "":
 			password, err := firstLine(o, passwordFile)
@@ -84,7 +85,7 @@ func addCertifiedUser(dataDir string, user login.User, certificateFile string) e
 	}
 	leaf := certificates[0].Raw
 	// The role goes first: who is trusted and not in the list is a viewer.
-	if err := login.AddCertificate(userFile(dataDir), server.RoleNames(), user, certstore.Fingerprint(leaf)); err != nil {
+	if err := login.AddCertificate(member.UserFile(dataDir), server.RoleNames(), user, certstore.Fingerprint(leaf)); err != nil {
 		return err
 	}
 	_, err = store.Add(leaf)
@@ -133,7 +134,7 @@ func newPKIUserRemove(o *options, dataDir *string) *cobra.Command {
 
 // removeUser takes the trust from the user's certificates too, which would make the user a viewer otherwise.
 func removeUser(dataDir, name string) error {
-	entries, err := login.List(userFile(dataDir), server.RoleNames())
+	entries, err := login.List(member.UserFile(dataDir), server.RoleNames())
 	if err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func removeUser(dataDir, name string) error {
 			return err
 		}
 	}
-	return login.Remove(userFile(dataDir), server.RoleNames(), name)
+	return login.Remove(member.UserFile(dataDir), server.RoleNames(), name)
 }
 
 // listedUser is a user as `pki user list` shows it.
@@ -169,7 +170,7 @@ func newPKIUserList(o *options, dataDir *string) *cobra.Command {
 			if err := checkDataDir(*dataDir); err != nil {
 				return err
 			}
-			entries, err := login.List(userFile(*dataDir), server.RoleNames())
+			entries, err := login.List(member.UserFile(*dataDir), server.RoleNames())
 			if err != nil {
 				return err
 			}

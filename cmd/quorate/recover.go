@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"quorate/fsm"
+	"quorate/member"
 	"quorate/node"
 )
 
@@ -26,13 +27,13 @@ without that member is lost. It says so first and asks, keeps the former raft di
 Stop all members before, and recover one only. While a majority of the voters has its disks, use member replace instead: that loses nothing.`,
 		Args: cobra.NoArgs,
 	}
-	var member, address string
-	cmd.Flags().StringVar(&member, "member", "", "`ID` of the member, where its directory is of a version that doesn't say")
+	var named, address string
+	cmd.Flags().StringVar(&named, "member", "", "`ID` of the member, where its directory is of a version that doesn't say")
 	cmd.Flags().StringVar(&address, "raft-address", "", "`HOST:PORT` at which the others will reach it (default: as before)")
 	stored, refounding, confirm := addStoredFlags(cmd), addRefoundFlags(cmd), &confirmation{}
 	confirm.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if address != "" && (checkHostPort(address) != nil || unspecified(address)) {
+		if address != "" && (member.CheckHostPort(address) != nil || member.Unspecified(address)) {
 			return fmt.Errorf("--raft-address: must be a HOST:PORT that others can reach, got %q", address)
 		}
 		if err := refounding.check(o); err != nil {
@@ -43,15 +44,15 @@ Stop all members before, and recover one only. While a majority of the voters ha
 			return err
 		}
 		defer closeQuietly(directory)
-		member, address, err := survivor(replayed.State, directory.Member, member, address)
+		id, address, err := survivor(replayed.State, directory.Member, named, address)
 		if err != nil {
 			return err
 		}
-		next, err := refounding.plan(o, replayed.State, member, address, endOfLog(member, replayed))
+		next, err := refounding.plan(o, replayed.State, id, address, endOfLog(id, replayed))
 		if err != nil {
 			return err
 		}
-		if err := confirm.ask(o, "make "+member+" the only voter of a new group"); err != nil {
+		if err := confirm.ask(o, "make "+id+" the only voter of a new group"); err != nil {
 			return err
 		}
 		if err := cmd.Context().Err(); err != nil {

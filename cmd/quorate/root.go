@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"quorate/member"
 )
 
 const (
@@ -83,7 +85,7 @@ func (o *options) complete() error {
 		return fmt.Errorf("--addr: at most %d endpoints, got %d", maxEndpoints, len(o.endpoints))
 	}
 	for _, endpoint := range o.endpoints {
-		if err := checkHostPort(endpoint); err != nil {
+		if err := member.CheckHostPort(endpoint); err != nil {
 			return fmt.Errorf("--addr: %w", err)
 		}
 	}

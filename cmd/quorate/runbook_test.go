@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/testkit"
 )
 
 // runBookLimit bounds all run-books together, on a machine that is overloaded.
@@ -109,10 +111,7 @@ type bookPlant struct {
 }
 
 func newBookPlant(t *testing.T) *bookPlant {
-	base, err := freePorts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := testkit.Ports(t)
 	ctx, cancel := context.WithTimeout(t.Context(), runBookLimit)
 	p := &bookPlant{t: t, ctx: ctx, dir: t.TempDir(), base: base, env: os.Environ(), books: readRunBooks(t), running: map[string]*typed{}}
 	t.Cleanup(func() {
@@ -218,7 +217,7 @@ func (p *bookPlant) until(command string, lines ...string) {
 			last = err.Error()
 			p.t.Log(last)
 		}
-		if !sleep(p.ctx, 2*conditionPoll) {
+		if !sleep(p.ctx, readyPoll) {
 			p.t.Fatalf("not in time: %s", command)
 		}
 	}

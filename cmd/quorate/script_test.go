@@ -5,29 +5,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-)
 
-const (
-	// portBlock is how many ports one script has: those of dev, from the base on. The blocks lie below the range from which
-	// systems take ports for outgoing connections, and above the fixed ports of other packages' tests.
-	portBlock = 50
-	firstPort = 24000
-	lastPort  = 32000
-	// conditionLimit bounds what a script waits for.
-	conditionLimit = 20 * time.Second
-	conditionPoll  = 100 * time.Millisecond
+	"quorate/testkit"
 )
 
 // TestScripts runs the transcripts in testdata/script against the real binary. Beside testscript's own commands they have
@@ -61,10 +49,11 @@ type devRun struct{ process *exec.Cmd }
 const devStderr = "dev.stderr"
 
 func setupScript(env *testscript.Env) error {
-	base, err := freePorts()
+	base, reservation, err := testkit.ReservePorts()
 	if err != nil {
 		return err
 	}
+	env.Defer(func() { reservation.Close() })
 	env.Setenv("BASE", strconv.Itoa(base))
 	env.Setenv("GORACE", raceOptions)
 	// testscript's own is a directory outside of the script's, which the superuser could make.
@@ -88,32 +77,6 @@ func setupScript(env *testscript.Env) error {
 		}
 	})
 	return nil
-}
-
-var nextBlock atomic.Int64
-
-// freePorts returns the base of a block of ports that nobody listens at. It begins at a place that depends on the process,
-// because other packages' tests run at the same time.
-func freePorts() (int, error) {
-	const blocks = (lastPort - firstPort) / portBlock
-	for range blocks {
-		base := firstPort + portBlock*((os.Getpid()*7+int(nextBlock.Add(1)))%blocks)
-		if portsFree(base) {
-			return base, nil
-		}
-	}
-	return 0, errors.New("no block of ports is free")
-}
-
-func portsFree(base int) bool {
-	for port := base + 1; port < base+portBlock; port++ {
-		l, err := net.Listen("tcp", net.JoinHostPort(devHost, strconv.Itoa(port)))
-		if err != nil {
-			return false
-		}
-		_ = l.Close()
-	}
-	return true
 }
 
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
@@ -148,16 +111,8 @@ func scriptEventually(ts *testscript.TestScript, neg bool, args []string) {
 
 // waitFor polls a condition that nothing tells of: it is in another process.
 func waitFor(ts *testscript.TestScript, holds func() bool, otherwise func() string) {
-	deadline := time.NewTimer(conditionLimit)
-	defer deadline.Stop()
-	poll := time.NewTicker(conditionPoll)
-	defer poll.Stop()
-	for !holds() {
-		select {
-		case <-deadline.C:
-			ts.Fatalf("%s", otherwise())
-		case <-poll.C:
-		}
+	if !testkit.Within(testkit.Patience, holds) {
+		ts.Fatalf("%s", otherwise())
 	}
 }
 

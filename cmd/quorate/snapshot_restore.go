@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/member"
 	"quorate/node"
 )
 
@@ -34,7 +35,7 @@ Restore on one member only: the others start empty, and join with member add and
 		if err := refounding.check(o); err != nil {
 			return err
 		}
-		s, err := loadSettings(file, os.Environ(), set)
+		s, err := member.LoadSettings(file, os.Environ(), set)
 		if err != nil {
 			return err
 		}

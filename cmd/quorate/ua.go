@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/opcua"
 	"quorate/opcua/certstore"
+	uaclient "quorate/opcua/client"
 	"quorate/opcua/session"
 	"quorate/pki"
 )
@@ -65,7 +65,7 @@ func addUAFlags(cmd *cobra.Command) *uaFlags {
 	cmd.MarkFlagsRequiredTogether("user-certificate", "user-key")
 	must(cmd.RegisterFlagCompletionFunc("policy", cobra.FixedCompletions(session.PolicyNames(), cobra.ShellCompDirectiveNoFileComp)))
 	must(cmd.RegisterFlagCompletionFunc("security-mode", cobra.FixedCompletions(session.ModeNames(), cobra.ShellCompDirectiveNoFileComp)))
-	cmd.ValidArgsFunction = cobra.FixedCompletions(opcua.WellKnownNames(), cobra.ShellCompDirectiveNoFileComp)
+	cmd.ValidArgsFunction = cobra.FixedCompletions(uaclient.WellKnownNames(), cobra.ShellCompDirectiveNoFileComp)
 	return f
 }
 
@@ -74,16 +74,16 @@ func addEndpointFlag(cmd *cobra.Command, endpoint *string) {
 }
 
 // client checks the flags and turns them into the client's configuration. notices is told which server is trusted from now on.
-func (f *uaFlags) client(nodes []string, notices io.Writer) (opcua.ClientConfig, error) {
-	config := opcua.ClientConfig{Endpoint: f.endpoint}
+func (f *uaFlags) client(nodes []string, notices io.Writer) (uaclient.Config, error) {
+	config := uaclient.Config{Endpoint: f.endpoint}
 	if err := checkServerURL(f.endpoint); err != nil {
 		return config, err
 	}
-	if len(nodes) > opcua.MaxClientNodes {
-		return config, fmt.Errorf("NODE: at most %d, got %d", opcua.MaxClientNodes, len(nodes))
+	if len(nodes) > uaclient.MaxNodes {
+		return config, fmt.Errorf("NODE: at most %d, got %d", uaclient.MaxNodes, len(nodes))
 	}
 	for _, node := range nodes {
-		if _, err := opcua.ParseNode(node); err != nil {
+		if _, err := uaclient.ParseNode(node); err != nil {
 			return config, err
 		}
 	}
@@ -138,7 +138,7 @@ func (f *uaFlags) checkSecurity() error {
 }
 
 // loadUser reads the certificate of a person, and the key that proves it.
-func (f *uaFlags) loadUser(config *opcua.ClientConfig) error {
+func (f *uaFlags) loadUser(config *uaclient.Config) error {
 	certificates, err := certstore.ReadCertificates(f.userCertificate)
 	if err != nil {
 		return fmt.Errorf("--user-certificate: %w", err)
@@ -178,7 +178,7 @@ func readPassword(name string) (string, error) {
 
 // loadCertificate gives the client an identity of its own, which servers can be told to trust. It is kept, because they
 // know it by its thumbprint. dir is where, empty if there is no place for it.
-func (f *uaFlags) loadCertificate(config *opcua.ClientConfig) (dir string, err error) {
+func (f *uaFlags) loadCertificate(config *uaclient.Config) (dir string, err error) {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "localhost"
@@ -210,7 +210,7 @@ func newUARead(o *options) *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
-		readings, err := opcua.Read(ctx, config, nodes...)
+		readings, err := uaclient.Read(ctx, config, nodes...)
 		if err != nil {
 			return &serverError{err}
 		}
@@ -227,7 +227,7 @@ func newUARead(o *options) *cobra.Command {
 }
 
 // badReadings is an error if a node could not be read, so that a script need not look at every status.
-func badReadings(readings []opcua.Reading) error {
+func badReadings(readings []uaclient.Reading) error {
 	var failed []string
 	for _, r := range readings {
 		if strings.HasPrefix(r.Status, "Bad") {
@@ -240,7 +240,7 @@ func badReadings(readings []opcua.Reading) error {
 	return &serverError{fmt.Errorf("%d of %d nodes can't be read: %s", len(failed), len(readings), strings.Join(failed, ", "))}
 }
 
-func readingRow(r opcua.Reading, at *time.Time) []cell {
+func readingRow(r uaclient.Reading, at *time.Time) []cell {
 	status := cell{text: r.Status, colour: good}
 	if r.Status != "Good" {
 		status.colour = bad
@@ -280,21 +280,21 @@ connection that is lost is made again, and said with status BadNoCommunication.`
 		Args:    cobra.MinimumNArgs(1),
 	}
 	f := addUAFlags(cmd)
-	cmd.Flags().DurationVar(&interval, "interval", opcua.DefaultPublishingInterval, "publishing interval that is asked for")
+	cmd.Flags().DurationVar(&interval, "interval", uaclient.DefaultPublishingInterval, "publishing interval that is asked for")
 	cmd.Flags().IntVar(&count, "count", 0, "end after `N` lines (default: go on)")
 	cmd.RunE = func(cmd *cobra.Command, nodes []string) error {
 		config, err := f.client(nodes, o.std.err)
 		if err != nil {
 			return err
 		}
-		if interval <= 0 || interval > opcua.MaxPublishingInterval {
-			return fmt.Errorf("--interval: must be more than 0 and at most %s, got %s", opcua.MaxPublishingInterval, interval)
+		if interval <= 0 || interval > uaclient.MaxPublishingInterval {
+			return fmt.Errorf("--interval: must be more than 0 and at most %s, got %s", uaclient.MaxPublishingInterval, interval)
 		}
 		ctx, enough := context.WithCancel(cmd.Context())
 		defer enough()
 		var failure error
 		lines := 0
-		err = opcua.Watch(ctx, config, interval, nodes, func(r opcua.Reading) {
+		err = uaclient.Watch(ctx, config, interval, nodes, func(r uaclient.Reading) {
 			if ctx.Err() != nil {
 				return
 			}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/opcua"
+	uaclient "quorate/opcua/client"
 )
 
 func newUABrowse(o *options) *cobra.Command {
@@ -17,27 +17,27 @@ func newUABrowse(o *options) *cobra.Command {
 		Short: "Show the tree of nodes below a node",
 		Long: fmt.Sprintf(`Browse follows the hierarchical references from a node (default: the Objects folder, %s) and shows what it finds as a tree.
 A node that hangs at several places has its children at the first only; the others are marked. At most %d nodes are shown.`,
-			opcua.DefaultBrowseRoot, opcua.MaxBrowsedNodes),
+			uaclient.DefaultBrowseRoot, uaclient.MaxBrowsedNodes),
 		Example: `  quorate ua browse --endpoint opc.tcp://127.0.0.1:4841
   quorate ua browse --endpoint opc.tcp://127.0.0.1:4841 i=2253 --depth 3 -o json`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	f := addUAFlags(cmd)
-	cmd.Flags().IntVar(&depth, "depth", opcua.DefaultBrowseDepth, fmt.Sprintf("`STEPS` below the node, up to %d", opcua.MaxBrowseDepth))
+	cmd.Flags().IntVar(&depth, "depth", uaclient.DefaultBrowseDepth, fmt.Sprintf("`STEPS` below the node, up to %d", uaclient.MaxBrowseDepth))
 	cmd.RunE = func(cmd *cobra.Command, nodes []string) error {
 		if len(nodes) == 0 {
-			nodes = []string{opcua.DefaultBrowseRoot}
+			nodes = []string{uaclient.DefaultBrowseRoot}
 		}
 		config, err := f.client(nodes, o.std.err)
 		if err != nil {
 			return err
 		}
-		if depth < 0 || depth > opcua.MaxBrowseDepth {
-			return fmt.Errorf("--depth: must be from 0 to %d, got %d", opcua.MaxBrowseDepth, depth)
+		if depth < 0 || depth > uaclient.MaxBrowseDepth {
+			return fmt.Errorf("--depth: must be from 0 to %d, got %d", uaclient.MaxBrowseDepth, depth)
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
-		top, err := opcua.Browse(ctx, config, nodes[0], depth)
+		top, err := uaclient.Browse(ctx, config, nodes[0], depth)
 		if err != nil {
 			return &serverError{err}
 		}
@@ -53,7 +53,7 @@ A node that hangs at several places has its children at the first only; the othe
 }
 
 // showBranch prints a node behind first, and those below it behind rest.
-func showBranch(p *printer, b *opcua.Branch, first, rest string) {
+func showBranch(p *printer, b *uaclient.Branch, first, rest string) {
 	name := b.DisplayName
 	if name == "" {
 		name = b.BrowseName
@@ -79,7 +79,7 @@ func showBranch(p *printer, b *opcua.Branch, first, rest string) {
 	}
 }
 
-func countUnlisted(b *opcua.Branch, n *int) {
+func countUnlisted(b *uaclient.Branch, n *int) {
 	if b.Status != "" {
 		*n++
 	}

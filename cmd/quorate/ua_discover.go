@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/opcua"
+	uaclient "quorate/opcua/client"
 )
 
 func newUADiscover(o *options) *cobra.Command {
@@ -28,7 +28,7 @@ proven: compare the thumbprint before you trust a certificate.`,
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
-		found, err := opcua.Discover(ctx, endpoint)
+		found, err := uaclient.Discover(ctx, endpoint)
 		if err != nil {
 			return &serverError{err}
 		}

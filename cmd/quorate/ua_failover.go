@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +9,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 	"github.com/spf13/cobra"
 
-	"quorate/opcua"
+	uaclient "quorate/opcua/client"
 	"quorate/opcua/failover"
 )
 
@@ -82,7 +81,7 @@ func nodeIDs(nodes []string) ([]*ua.NodeID, error) {
 	ids := make([]*ua.NodeID, len(nodes))
 	for i, n := range nodes {
 		var err error
-		if ids[i], err = opcua.ParseNode(n); err != nil {
+		if ids[i], err = uaclient.ParseNode(n); err != nil {
 			return nil, err
 		}
 	}
@@ -116,12 +115,12 @@ func (l *failoverLines) print(row []cell, value any) {
 }
 
 func (l *failoverLines) value(v failover.Value) {
-	r := opcua.ReadingOf(l.nodes[v.Node], v.Data)
+	r := uaclient.ReadingOf(l.nodes[v.Node], v.Data)
 	now := time.Now()
 	l.print(append(readingRow(r, &now), cell{text: v.Server, colour: faint}), struct {
 		Type   string `json:"type"`
 		Server string `json:"server"`
-		opcua.Reading
+		uaclient.Reading
 	}{"value", v.Server, r})
 }
 

@@ -315,7 +315,7 @@ func TestSnapshotConcurrently(t *testing.T) {
 	}
 }
 
-// TestMemory holds the map to its promise of being lean: what a million records may cost is a requirement (platform.md §9).
+// TestMemory holds the map to its promise of being lean: what a million records may cost is a requirement.
 func TestMemory(t *testing.T) {
 	const n = 100_000
 	ids := make([]string, n)

@@ -48,9 +48,6 @@ func TestRegressionsAreTested(t *testing.T) {
 func testsOf(t *testing.T, pkg string) string {
 	t.Helper()
 	dir := filepath.Join("..", pkg)
-	if pkg == "opcua" {
-		dir = ".."
-	}
 	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no tests in %s: %v", dir, err)

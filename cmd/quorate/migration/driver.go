@@ -1,4 +1,4 @@
-// Package migration drives migrations of partitions from their plan to their end (partitions.md §3).
+// Package migration drives migrations of partitions from their plan to their end (docs/partitions.md).
 //
 // A [Driver] takes one partition at a time through begin, copy, verification, cutover, drain barrier and completion. It decides by what the group
 // says alone, and remembers nothing: whoever runs it anew goes on from the phase that the partition is in, whoever began it, and skips what was

@@ -29,7 +29,7 @@ type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's reading of cluster time, in nanoseconds since the group began.
 	Clock uint64 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
-	// The leader's applied index when it took the reading (platform.md §2).
+	// The leader's applied index when it took the reading.
 	LeaderApplied uint64     `protobuf:"varint,2,opt,name=leader_applied,json=leaderApplied,proto3" json:"leader_applied,omitempty"`
 	Commands      []*Command `protobuf:"bytes,3,rep,name=commands,proto3" json:"commands,omitempty"`
 	// The term in which the leader took the reading. A reading whose entry was appended in another term, because the leader lost and regained

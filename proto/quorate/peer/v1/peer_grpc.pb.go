@@ -42,7 +42,7 @@ type PeerServiceClient interface {
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
 	// ReadIndex asks the leader for a confirmed commit index: one call for all reads that wait.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// ConfirmTerm asks a voter for its current term (platform.md §3).
+	// ConfirmTerm asks a voter for its current term.
 	ConfirmTerm(ctx context.Context, in *ConfirmTermRequest, opts ...grpc.CallOption) (*ConfirmTermResponse, error)
 	// Status asks a member for what it says of itself.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
@@ -50,9 +50,9 @@ type PeerServiceClient interface {
 	ReportDivergence(ctx context.Context, in *ReportDivergenceRequest, opts ...grpc.CallOption) (*ReportDivergenceResponse, error)
 	// ChangeMembership forwards a change of the group's members to the leader.
 	ChangeMembership(ctx context.Context, in *ChangeMembershipRequest, opts ...grpc.CallOption) (*ChangeMembershipResponse, error)
-	// RenewServing asks the leader for a serving lease (redundancy.md §2), and tells it what this member sees of others.
+	// RenewServing asks the leader for a serving lease (docs/redundancy.md), and tells it what this member sees of others.
 	RenewServing(ctx context.Context, in *RenewServingRequest, opts ...grpc.CallOption) (*RenewServingResponse, error)
-	// RenewGate forwards an instance's question for a gate lease to the leader (partitions.md §2).
+	// RenewGate forwards an instance's question for a gate lease to the leader (docs/partitions.md).
 	RenewGate(ctx context.Context, in *RenewGateRequest, opts ...grpc.CallOption) (*RenewGateResponse, error)
 }
 
@@ -166,7 +166,7 @@ type PeerServiceServer interface {
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
 	// ReadIndex asks the leader for a confirmed commit index: one call for all reads that wait.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// ConfirmTerm asks a voter for its current term (platform.md §3).
+	// ConfirmTerm asks a voter for its current term.
 	ConfirmTerm(context.Context, *ConfirmTermRequest) (*ConfirmTermResponse, error)
 	// Status asks a member for what it says of itself.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
@@ -174,9 +174,9 @@ type PeerServiceServer interface {
 	ReportDivergence(context.Context, *ReportDivergenceRequest) (*ReportDivergenceResponse, error)
 	// ChangeMembership forwards a change of the group's members to the leader.
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
-	// RenewServing asks the leader for a serving lease (redundancy.md §2), and tells it what this member sees of others.
+	// RenewServing asks the leader for a serving lease (docs/redundancy.md), and tells it what this member sees of others.
 	RenewServing(context.Context, *RenewServingRequest) (*RenewServingResponse, error)
-	// RenewGate forwards an instance's question for a gate lease to the leader (partitions.md §2).
+	// RenewGate forwards an instance's question for a gate lease to the leader (docs/partitions.md).
 	RenewGate(context.Context, *RenewGateRequest) (*RenewGateResponse, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }

@@ -1,0 +1,81 @@
+package member
+
+import (
+	"crypto/rsa"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"time"
+
+	"quorate/opcua/certstore"
+	"quorate/opcua/login"
+	"quorate/opcua/server"
+	"quorate/pki"
+)
+
+// application is what a member is as an OPC UA application, and whom it lets in.
+type application struct {
+	certificate      func() (chain []byte, key *rsa.PrivateKey)
+	trusted          *certstore.Store // nil trusts all
+	users            *login.Users
+	userCertificates *certstore.Store
+}
+
+// OPCUADir is where a data directory has the certificates of OPC UA applications.
+func OPCUADir(dataDir string) string { return filepath.Join(dataDir, "opcua") }
+
+// UsersDir is where it has those of users.
+func UsersDir(dataDir string) string { return filepath.Join(OPCUADir(dataDir), "users") }
+
+// UserFile is its list of users.
+func UserFile(dataDir string) string { return filepath.Join(UsersDir(dataDir), "list") }
+
+func (p *parts) application() (*application, error) {
+	s, a := p.settings, &application{}
+	if s.OPCUA.Cert != "" {
+		loaded, err := pki.LoadApplication(s.OPCUA.Cert, s.OPCUA.Key, s.OPCUA.ApplicationURI)
+		if err != nil {
+			return nil, fmt.Errorf("opcua.cert: %w", err)
+		}
+		loaded.OnReload(func(err error) {
+			if err != nil {
+				p.logger.Error("the changed OPC UA application certificate is refused, the one before stays in use", "error", err)
+				return
+			}
+			p.logger.Info("the OPC UA application certificate was read again")
+		})
+		a.certificate = loaded.Certificate
+	} else {
+		chain, key, err := pki.EnsureApplicationCertificate(OPCUADir(s.DataDir), s.OPCUA.ApplicationURI, s.applicationHosts(), time.Now())
+		if err != nil {
+			return nil, err
+		}
+		a.certificate = func() ([]byte, *rsa.PrivateKey) { return chain, key }
+	}
+	var err error
+	if !s.OPCUA.TrustAll {
+		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger}
+		if s.OPCUA.CA != "" {
+			options.Authorities = []string{s.OPCUA.CA}
+		}
+		if a.trusted, err = certstore.Open(OPCUADir(s.DataDir), options); err != nil {
+			return nil, fmt.Errorf("opcua: %w", err)
+		}
+	}
+	if a.userCertificates, err = certstore.Open(UsersDir(s.DataDir), certstore.Options{
+		Use: certstore.User, RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger,
+	}); err != nil {
+		return nil, err
+	}
+	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger})
+	return a, err
+}
+
+// applicationHosts are the names under which clients reach the OPC UA endpoint, for its certificate.
+func (s *Settings) applicationHosts() []string {
+	endpoint, err := url.Parse(s.OPCUA.EndpointURL)
+	if err != nil {
+		return nil // Settings are checked before.
+	}
+	return []string{endpoint.Hostname()}
+}
