@@ -30,18 +30,18 @@ type Wire struct {
 	closed bool
 	cut    func(from string) bool
 	delay  time.Duration
-	open   map[*lineage]struct{}
+	open   map[*connection]struct{}
 	// bitsPerSecond is the bandwidth towards the target, 0 for any, and busy the moment until which it is taken.
 	bitsPerSecond int
 	busy          time.Time
 }
 
-// lineage is one connection through a wire.
-type lineage struct {
+// connection is the two sockets of a connection through a wire.
+type connection struct {
 	near, to net.Conn
 }
 
-func (l *lineage) close() {
+func (l *connection) close() {
 	_ = l.near.Close()
 	_ = l.to.Close()
 }
@@ -52,7 +52,7 @@ func NewWire(listen, target string, processes func() map[string]int) (*Wire, err
 	if err != nil {
 		return nil, err
 	}
-	w := &Wire{target: target, listener: l, processes: processes, open: make(map[*lineage]struct{})}
+	w := &Wire{target: target, listener: l, processes: processes, open: make(map[*connection]struct{})}
 	w.running.Go(w.accept)
 	return w, nil
 }
@@ -72,7 +72,12 @@ func (w *Wire) Cut(from func(from string) bool) {
 
 // refuses tells whether a connection is cut. Whose it is takes a look at the system, which a wire that is whole does not need.
 func (w *Wire) refuses(near net.Conn) bool {
-	return w.closed || w.cut != nil && w.cut(ownerOf(near, w.processes()))
+	if w.closed || w.cut == nil {
+		return w.closed
+	}
+	// Where the other end is gone, what it had sent must not get through a cut either.
+	owner, err := ownerOf(near, w.processes())
+	return err != nil || w.cut(owner)
 }
 
 // Delay lets everything that the target says arrive later by that time.
@@ -131,7 +136,7 @@ func (w *Wire) carry(near net.Conn) {
 		return
 	}
 	defer to.Close()
-	l := &lineage{near: near, to: to}
+	l := &connection{near: near, to: to}
 	if !w.enter(l) {
 		return
 	}
@@ -142,7 +147,7 @@ func (w *Wire) carry(near net.Conn) {
 	both.Wait()
 }
 
-func (w *Wire) enter(l *lineage) bool {
+func (w *Wire) enter(l *connection) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.refuses(l.near) {
@@ -152,7 +157,7 @@ func (w *Wire) enter(l *lineage) bool {
 	return true
 }
 
-func (w *Wire) leave(l *lineage) {
+func (w *Wire) leave(l *connection) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.open, l)
@@ -202,34 +207,47 @@ func (w *Wire) pump(to, from net.Conn, delayed bool) {
 }
 
 // ownerOf returns which of some processes has the other end of a connection from this machine, empty if none has (man 5 proc).
-func ownerOf(c net.Conn, processes map[string]int) string {
-	remote, ok := c.RemoteAddr().(*net.TCPAddr)
-	if !ok {
-		return ""
+func ownerOf(c net.Conn, processes map[string]int) (string, error) {
+	// The table of sockets is read in pieces, and misses rows when other sockets close meanwhile.
+	const readings = 3
+	var inode string
+	var err error
+	for range readings {
+		if inode, err = inodeOf(portOf(c.RemoteAddr()), portOf(c.LocalAddr())); err == nil {
+			break
+		}
 	}
-	inode, err := inodeOf(remote.Port)
 	if err != nil {
-		return ""
+		return "", err
 	}
 	for name, pid := range processes {
 		if has(pid, inode) {
-			return name
+			return name, nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
-// inodeOf is the inode of the socket that is bound to a port and connected.
-func inodeOf(port int) (string, error) {
+func portOf(a net.Addr) int {
+	if tcp, ok := a.(*net.TCPAddr); ok {
+		return tcp.Port
+	}
+	return 0
+}
+
+// inodeOf is the inode of the socket that is connected from one port to another. It takes both:
+// connections to different ports can come from the same one.
+func inodeOf(from, to int) (string, error) {
 	table, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
 		return "", err
 	}
-	local := fmt.Sprintf(":%04X", port)
+	local, remote := fmt.Sprintf(":%04X", from), fmt.Sprintf(":%04X", to)
 	for line := range strings.Lines(string(table)) {
 		fields := strings.Fields(line)
-		// Column 1 is the local address, 3 the state, which is 01 for a connection that is established, and 9 the inode.
-		if len(fields) > 9 && strings.HasSuffix(fields[1], local) && fields[3] == "01" && fields[9] != "0" {
+		// Column 1 is the local address, 2 the remote one, 3 the state, which is 01 for a connection
+		// that is established, and 9 the inode.
+		if len(fields) > 9 && strings.HasSuffix(fields[1], local) && strings.HasSuffix(fields[2], remote) && fields[3] == "01" && fields[9] != "0" {
 			return fields[9], nil
 		}
 	}
