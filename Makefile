@@ -39,6 +39,10 @@ $(BIN)/$(RELEASE)/quorate:
 test-upgrade: $(BIN)/$(RELEASE)/quorate ## Upgrade a group of the last release, member by member. Needs the repository's history.
 	$(GO) test -count 1 -v -tags upgrade ./devgroup -run TestUpgradeFromTheRelease -released $(abspath $<)
 
+.PHONY: test-recipe
+test-recipe: $(TOOLS)/.installed ## Add the example of docs/adding-a-resource.md to a copy of the tree, and test it.
+	$(GO) test -count 1 -v -tags recipe . -run TestRecipe
+
 chromium: ## Install the browser that the browser tests drive, if it is missing; as root, on Debian.
 	@.ci/need chromium:chromium
 
