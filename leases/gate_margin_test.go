@@ -16,8 +16,8 @@ func (b *gateFixture) pass(d time.Duration) {
 	b.t.Helper()
 	for _, step := range []time.Duration{0, d} {
 		b.index++
-		if _, _, err := b.machine.state.ApplyEntry(b.index, &logv1.Entry{
-			Clock: uint64(b.machine.state.Now() + step), LeaderApplied: b.index - 1, Commands: []*logv1.Command{{Body: &logv1.Command_Tick{Tick: &logv1.Tick{}}}},
+		if _, _, err := b.state.ApplyEntry(b.index, &logv1.Entry{
+			Clock: uint64(b.state.Now() + step), LeaderApplied: b.index - 1, Commands: []*logv1.Command{{Body: &logv1.Command_Tick{Tick: &logv1.Tick{}}}},
 		}); err != nil {
 			b.t.Fatal(err)
 		}
@@ -36,7 +36,7 @@ func TestNewLeaderWaitsForLeasesOfALoweredTTL(t *testing.T) {
 	b := newGateFixture(t)
 	waits := func(least, most time.Duration) {
 		t.Helper()
-		if got := newGateLeases(0, b.machine.state).unknown(b.machine.state); got < least || got > most {
+		if got := newGateLeases(0, b.state).unknown(b.state); got < least || got > most {
 			t.Errorf("a new leader waits %v, want %v to %v", got, least, most)
 		}
 	}
@@ -54,10 +54,10 @@ func TestEarlyCompletionWaitsForTheSlowClockOfALostInstance(t *testing.T) {
 	const barrier = 30 * time.Second
 	b := newGateFixture(t)
 	b.apply(&logv1.Command{RequestId: "r", Body: &logv1.Command_RemoveInstance{RemoveInstance: &logv1.RemoveInstance{Id: gateHolder.ID}}})
-	if b.pass(barrier + 2363*time.Millisecond); lostWritesEnded(b.machine.state, barrier) {
+	if b.pass(barrier + 2363*time.Millisecond); lostWritesEnded(b.state, barrier) {
 		t.Error("a write of the last moment of its lease may be in flight")
 	}
-	if b.pass(time.Millisecond); !lostWritesEnded(b.machine.state, barrier) {
+	if b.pass(time.Millisecond); !lostWritesEnded(b.state, barrier) {
 		t.Error("it waits for longer than a lease and a barrier")
 	}
 }

@@ -381,6 +381,7 @@ func environmentValues(environment []string) (map[string]any, error) {
 	return values, nil
 }
 
+// FlagValues reads the KEY=VALUE of --set.
 func FlagValues(flags []string) (map[string]any, error) {
 	known := SettingKeys()
 	values := map[string]any{}
