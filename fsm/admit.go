@@ -51,7 +51,7 @@ func (s *State) Admit(c *logv1.Command) Admission {
 	}
 	if info.public {
 		before, ok := s.requests.find(requestKey(c.GetActor().GetName(), c.GetRequestId()), s.clock.now)
-		if ok && before.fingerprint == fingerprint(c) {
+		if ok && before.fingerprint == new(canonical).fingerprint(c) {
 			return Admission{Verdict: AnsweredBefore, Outcome: s.recall(before)}
 		}
 	}

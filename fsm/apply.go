@@ -14,6 +14,7 @@ type application struct {
 	*State
 	command *logv1.Command
 	events  []*quoratev1.Event
+	scratch canonical
 }
 
 // ApplyEntry applies one entry of the Raft log: its stamp, then each command in order. There is one outcome for each
@@ -23,8 +24,10 @@ func (s *State) ApplyEntry(index uint64, e *logv1.Entry) (outcomes []*logv1.Outc
 	if index <= s.clock.revision {
 		return nil, nil, nil
 	}
+	infos := make([]*command, len(e.GetCommands()))
 	for i, c := range e.GetCommands() {
-		if _, ok := describe(c); !ok {
+		var ok bool
+		if infos[i], ok = describe(c); !ok {
 			return nil, nil, fmt.Errorf("entry %d, command %d: %w", index, i, ErrUnknownCommand)
 		}
 	}
@@ -41,21 +44,20 @@ func (s *State) ApplyEntry(index uint64, e *logv1.Entry) (outcomes []*logv1.Outc
 	outcomes = make([]*logv1.Outcome, len(e.GetCommands()))
 	for i, c := range e.GetCommands() {
 		a.command = c
-		outcomes[i] = a.apply()
+		outcomes[i] = a.apply(infos[i])
 	}
 	return outcomes, a.events, nil
 }
 
 // apply answers one command: from memory if it was answered before, else by applying it.
-func (a *application) apply() *logv1.Outcome {
-	info, _ := describe(a.command)
+func (a *application) apply(info *command) *logv1.Outcome {
 	if r := a.checkEnvelope(info); r != nil {
 		return a.answer(nil, r)
 	}
 	if !info.public {
 		return a.answer(info.apply(a, info.body(a.command)))
 	}
-	key, print := requestKey(a.command.GetActor().GetName(), a.command.GetRequestId()), fingerprint(a.command)
+	key, print := requestKey(a.command.GetActor().GetName(), a.command.GetRequestId()), a.scratch.fingerprint(a.command)
 	if before, ok := a.requests.find(key, a.clock.now); ok {
 		if before.fingerprint != print {
 			return a.answer(nil, invalid(ReasonRequestIDReused, "request_id",

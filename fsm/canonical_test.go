@@ -331,3 +331,5 @@ func TestCanonicalBytesOfReleases(t *testing.T) {
 		}
 	}
 }
+
+func fingerprint(c *logv1.Command) [sha256.Size]byte { return new(canonical).fingerprint(c) }

@@ -62,10 +62,11 @@ func digestList[K any, M proto.Message](d *digester, records *tree.Map[K, M]) {
 	}
 }
 
-// fingerprint tells whether two commands with the same request id are the same.
-func fingerprint(cmd *logv1.Command) [sha256.Size]byte {
-	c := make(canonical, 0, 512)
+// fingerprint tells whether two commands with the same request id are the same. It overwrites the
+// buffer, so that the commands of an entry can share one.
+func (c *canonical) fingerprint(cmd *logv1.Command) [sha256.Size]byte {
+	*c = (*c)[:0]
 	c.str(domainCommand)
 	c.message(cmd)
-	return sha256.Sum256(c)
+	return sha256.Sum256(*c)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // instances holds the processes that check gates and are known (docs/partitions.md). The gate leases that they hold are volatile and not here: the leader
-// grants them, and gives its word in each command that would make what they know wrong that none stands (gate.go). What is here tells a new
+// grants them, and gives its word in each command that would make what they know wrong that none stands (gated_commands.go). What is here tells a new
 // leader whether any can, and whom an early completion has to hear from.
 type instances struct {
 	byID tree.Map[string, instance]

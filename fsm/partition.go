@@ -15,7 +15,7 @@ import (
 )
 
 // partitions holds where each partition lives (docs/partitions.md). Each transition raises a partition's epoch by one; whoever gives a partition a
-// new owner or phase does it with the leader's word that nobody answers for the old one from memory (see gate.go). partition_migrate.go moves them.
+// new owner or phase does it with the leader's word that nobody answers for the old one from memory (see gated_commands.go). partition_migrate.go moves them.
 type partitions struct {
 	byID tree.Map[string, partition]
 	// placements counts, for each placement that has any, its partitions. Its keys are also the one copy of each name that partitions share.
