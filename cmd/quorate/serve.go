@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"os"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -29,6 +30,7 @@ over and leaves. The second one ends it at once.`,
 			if err != nil {
 				return err
 			}
+			setGCPercent()
 			running, err := member.Open(s, buildVersion(), member.NewLogger(s, o.std.err))
 			if err != nil {
 				return err
@@ -39,4 +41,13 @@ over and leaves. The second one ends it at once.`,
 	addConfigFlag(cmd, &file)
 	addSetFlag(cmd, &set)
 	return cmd
+}
+
+// memberGCPercent is GOGC for a process that runs members, unless that is set (docs/decisions/0018).
+const memberGCPercent = 200
+
+func setGCPercent() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(memberGCPercent)
+	}
 }
