@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"testing"
+	"time"
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -23,6 +24,7 @@ func TestRepeatIsAnsweredBeforeTheVersionIsAskedFor(t *testing.T) {
 		t.Fatalf("the group takes no command: %v", got)
 	}
 	apply(t, s, 0, sync("m1", "m2"))
+	s = s.View() // As the node asks it.
 	if got := s.Admit(create("done", "p1")); got.Verdict != AnsweredBefore || RefusalOf(got.Outcome) != nil || got.Outcome.GetRevision() != first {
 		t.Errorf("the repeat of what took effect is answered by %v", got)
 	}
@@ -37,5 +39,17 @@ func TestRepeatIsAnsweredBeforeTheVersionIsAskedFor(t *testing.T) {
 			}
 		}
 		apply(t, s, 0, announce("m2", 1))
+	}
+}
+
+func TestViewAnswersRepeatsAsItsStateDoes(t *testing.T) {
+	s := sample(t)
+	view := s.View()
+	for _, to := range []*State{s, view} {
+		apply(t, to, time.Hour, begin("new", "m1"), begin("new", "m1"), begin("b1", "m1"), end("b2", "m1"))
+		apply(t, to, time.Hour, begin("new", "m1"))
+	}
+	if err := view.Check(); err != nil || view.Digest() != s.Digest() {
+		t.Errorf("the view has another digest, or is broken: %v", err)
 	}
 }

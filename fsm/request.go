@@ -19,7 +19,8 @@ import (
 // has to take a new request id for a new attempt, which is what a request id means. Only a refusal that comes before
 // the memory is asked (a missing or reused request id, an actor that is too long) is not remembered.
 type requests struct {
-	byKey tree.Map[string, *request]
+	// byKey is nil in a View, which goes through byAge instead.
+	byKey *tree.Map[string, *request]
 	byAge tree.Map[uint64, *request]
 }
 
@@ -44,13 +45,41 @@ type request struct {
 
 func newRequests() requests {
 	return requests{
-		byKey: tree.NewStrings[*request](),
+		byKey: new(tree.NewStrings[*request]()),
 		byAge: tree.New[uint64, *request](cmp.Compare[uint64]),
 	}
 }
 
 func (q *requests) snapshot() requests {
-	return requests{byKey: q.byKey.Snapshot(), byAge: q.byAge.Snapshot()}
+	shared := requests{byAge: q.byAge.Snapshot()}
+	if q.byKey != nil {
+		shared.byKey = new(q.byKey.Snapshot())
+	}
+	return shared
+}
+
+// View is Snapshot for a state that is published after every entry. It leaves out the index of
+// request ids, which readers seldom need and each entry would have to copy parts of: an eighth of a
+// busy member's processor time. A command that is applied to a view takes longer to look up.
+// Unlike Snapshot, it may only be called where ApplyEntry is.
+func (s *State) View() *State {
+	index := s.requests.byKey
+	s.requests.byKey = nil
+	view := s.Snapshot()
+	s.requests.byKey = index
+	return view
+}
+
+func (q *requests) lookUp(key string) (*request, bool) {
+	if q.byKey != nil {
+		return q.byKey.Get(key)
+	}
+	for _, r := range q.byAge.All() {
+		if r.key == key {
+			return r, true
+		}
+	}
+	return nil, false
 }
 
 // requestKey joins the name of an actor and a request id such that no two pairs have the same key.
@@ -65,7 +94,7 @@ func (r *request) outdated(now time.Duration) bool {
 }
 
 func (q *requests) find(key string, now time.Duration) (*request, bool) {
-	r, ok := q.byKey.Get(key)
+	r, ok := q.lookUp(key)
 	if !ok || r.outdated(now) {
 		return nil, false
 	}
@@ -74,7 +103,7 @@ func (q *requests) find(key string, now time.Duration) (*request, bool) {
 
 // remember keeps an answer, and forgets the oldest where there are too many.
 func (q *requests) remember(key string, print [sha256.Size]byte, o *logv1.Outcome) {
-	if old, ok := q.byKey.Get(key); ok {
+	if old, ok := q.lookUp(key); ok {
 		q.byAge.Delete(old.age)
 	}
 	age := uint64(0)
@@ -82,7 +111,9 @@ func (q *requests) remember(key string, print [sha256.Size]byte, o *logv1.Outcom
 		age = last + 1
 	}
 	r := &request{age: age, key: key, fingerprint: print, outcome: withoutDocument(o)}
-	q.byKey.Set(key, r)
+	if q.byKey != nil {
+		q.byKey.Set(key, r)
+	}
 	q.byAge.Set(age, r)
 	for q.byAge.Len() > MaxRequests {
 		q.forgetOldest()
@@ -102,7 +133,9 @@ func (q *requests) prune(now time.Duration) {
 func (q *requests) forgetOldest() {
 	if age, oldest, ok := q.byAge.First(); ok {
 		q.byAge.Delete(age)
-		q.byKey.Delete(oldest.key)
+		if q.byKey != nil {
+			q.byKey.Delete(oldest.key)
+		}
 	}
 }
 
@@ -153,12 +186,12 @@ func (s *State) digestRequests(d *digester) {
 // checkRequests is the invariant of the request memory.
 func (s *State) checkRequests() error {
 	q := &s.requests
-	if q.byKey.Len() != q.byAge.Len() || q.byAge.Len() > MaxRequests {
+	if q.byKey != nil && (q.byKey.Len() != q.byAge.Len() || q.byAge.Len() > MaxRequests) {
 		return fmt.Errorf("request memory: %d keys, %d ages, at most %d allowed", q.byKey.Len(), q.byAge.Len(), MaxRequests)
 	}
 	var revision, clock uint64
 	for age, r := range q.byAge.All() {
-		if known, _ := q.byKey.Get(r.key); known != r || r.age != age {
+		if r.age != age || q.byKey != nil && !q.indexes(r) {
 			return fmt.Errorf("request %q: its two indexes disagree", r.key)
 		}
 		o := r.outcome
@@ -169,4 +202,9 @@ func (s *State) checkRequests() error {
 		revision, clock = o.GetRevision(), o.GetClock()
 	}
 	return nil
+}
+
+func (q *requests) indexes(r *request) bool {
+	known, _ := q.byKey.Get(r.key)
+	return known == r
 }

@@ -122,7 +122,7 @@ func (m *machine) breakDown(err error) error {
 }
 
 func (m *machine) publish() {
-	a := &applied{state: m.state.Snapshot(), index: m.index, term: m.term, next: make(chan struct{})}
+	a := &applied{state: m.state.View(), index: m.index, term: m.term, next: make(chan struct{})}
 	close(m.latest.Swap(a).next)
 }
 
