@@ -44,7 +44,7 @@ over and leaves. The second one ends it at once.`,
 }
 
 // memberGCPercent is GOGC for a process that runs members, unless that is set (docs/decisions/0018).
-const memberGCPercent = 200
+const memberGCPercent = 300
 
 func setGCPercent() {
 	if os.Getenv("GOGC") == "" {
