@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -132,6 +133,19 @@ func (o *faultyGroup) offsetFile(member string) string {
 // moveWall moves the wall clock of a member, at once. Its monotonic clock takes no notice.
 func (o *faultyGroup) moveWall(member string, by time.Duration) {
 	o.must(os.WriteFile(o.offsetFile(member), []byte(by.String()), 0o600))
+}
+
+// readWall has the member whose clock step n has moved write down its time, by a command that changes
+// nothing. Whom the movers ask is a matter of chance.
+func (o *faultyGroup) readWall(n int) {
+	conn, err := Dial(o.Members[n%len(o.Members)])
+	o.must(err)
+	defer conn.Close()
+	answer, err := Ask(o.ctx, []*grpc.ClientConn{conn}, func(ctx context.Context, c *grpc.ClientConn) (*quoratev1.SetMaintenanceResponse, error) {
+		return quoratev1.NewMaintenanceServiceClient(c).SetMaintenance(ctx, &quoratev1.SetMaintenanceRequest{RequestId: fmt.Sprint("wall-", n), Server: "m1"})
+	})
+	o.must(err)
+	o.sawWall(answer.GetMaintenance().GetSince())
 }
 
 // sawWall notes whether a time that a leader wrote down a moment ago is off.
@@ -300,6 +314,7 @@ func (o *faultyGroup) verify(movers []*mover, acknowledged map[string][]uint64) 
 func (o *faultyGroup) step(n int, movers []*mover) bool {
 	o.revive()
 	o.moveWall(o.Members[n%len(o.Members)].ID, []time.Duration{wallMoves, -wallMoves}[n%2])
+	o.readWall(n)
 	if n%2 == 0 {
 		o.kill(n)
 	}
