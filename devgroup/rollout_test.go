@@ -198,12 +198,13 @@ func TestInterruptedRollouts(t *testing.T) {
 	}
 	for _, way := range ways {
 		for _, step := range []string{"before", "m2", "m1"} { // The Backup comes first.
-			r.hold("m1")
-			r.hold("m2")
-			m1, m2 := r.begun("m1"), r.begun("m2")
 			if step == "before" {
 				way.do("m2")
 			}
+			// Only now: a cut-off releases its server, whose apply would then end before it was seen.
+			r.hold("m1")
+			r.hold("m2")
+			m1, m2 := r.begun("m1"), r.begun("m2")
 			generation = r.publish(set, generation)
 			for _, server := range []string{"m2", "m1"} {
 				before := map[string]int{"m1": m1, "m2": m2}[server]
