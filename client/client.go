@@ -208,3 +208,11 @@ func (c *Client) Gates() quoratev1.GateServiceClient { return quoratev1.NewGateS
 func (c *Client) Snapshots() quoratev1.SnapshotServiceClient {
 	return quoratev1.NewSnapshotServiceClient(c)
 }
+
+// Adapters returns the adapter service.
+func (c *Client) Adapters() quoratev1.AdapterServiceClient {
+	return quoratev1.NewAdapterServiceClient(c)
+}
+
+// Devices returns the device service.
+func (c *Client) Devices() quoratev1.DeviceServiceClient { return quoratev1.NewDeviceServiceClient(c) }

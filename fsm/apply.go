@@ -12,9 +12,10 @@ import (
 // application is one command on its way into the state.
 type application struct {
 	*State
-	command *logv1.Command
-	events  []*quoratev1.Event
-	scratch canonical
+	command     *logv1.Command
+	events      []*quoratev1.Event
+	scratch     canonical
+	deviceEdits deviceEdits
 }
 
 // ApplyEntry applies one entry of the Raft log: its stamp, then each command in order. There is one outcome for each
@@ -45,6 +46,11 @@ func (s *State) ApplyEntry(index uint64, e *logv1.Entry) (outcomes []*logv1.Outc
 	for i, c := range e.GetCommands() {
 		a.command = c
 		outcomes[i] = a.apply(infos[i])
+	}
+	for i := range resources {
+		if applied := resources[i].applied; applied != nil {
+			applied(&a)
+		}
 	}
 	return outcomes, a.events, nil
 }

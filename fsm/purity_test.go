@@ -21,7 +21,7 @@ import (
 // allowedImports are the packages that the state machine may use. Each is pure, or used only in its pure part: see forbidden.
 var allowedImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha256", "crypto/subtle", "encoding/binary", "encoding/hex", "errors", "fmt", "hash", "hash/crc32", "io", "iter", "maps",
-	"net/netip", "slices", "strconv", "strings", "time",
+	"net/netip", "slices", "strconv", "strings", "time", "unicode/utf8", "unique",
 	"google.golang.org/protobuf/proto",
 	"google.golang.org/protobuf/reflect/protoreflect",
 	"google.golang.org/protobuf/types/known/durationpb",

@@ -30,6 +30,8 @@ type resource struct {
 	// stamped runs before the commands of each entry, with the index that the leader had applied
 	// when it read the entry's cluster time.
 	stamped func(a *application, leaderApplied uint64)
+	// applied runs after the commands of each entry.
+	applied func(*application)
 	// deadline is the earliest cluster time at which pulse has work; false means that it has none.
 	deadline func(*State) (time.Duration, bool)
 	pulse    func(*application)

@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = 4
+const CommandVersion = DeviceVersion
 
 // resources lists all parts of the state. Snapshots and the digest have them in this order, so a
 // new one goes to the end.
@@ -20,6 +20,7 @@ var resources = []resource{
 	partitionResource,
 	instanceResource,
 	groupResource,
+	deviceResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -37,6 +38,7 @@ type State struct {
 	partitions  partitions
 	instances   instances
 	group       group
+	devices     devices
 }
 
 // New returns the state before the first entry.

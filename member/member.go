@@ -244,7 +244,7 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 	for _, b := range s.Bootstrap {
 		bootstrap = append(bootstrap, node.BootstrapMember{ID: b.Member, RaftAddress: b.Raft})
 	}
-	opened, err := leases.Open(node.Config{
+	cfg := node.Config{
 		ID: s.Member, DataDir: filepath.Join(s.DataDir, "raft"), LogStore: s.Storage.LogStore, Bootstrap: bootstrap,
 		Limits: node.Limits{SnapshotEntries: uint64(s.Storage.SnapshotEntries)},
 		Timing: timing, Transport: p.raft, Logger: logger, Metrics: metrics, SelfStatus: status,
@@ -253,7 +253,11 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 			GrpcAddress: s.GRPC.Advertise, HttpAddress: s.HTTP.Advertise, OpcuaUrl: s.OPCUA.EndpointURL,
 			Version: p.version, CommandVersion: s.Upgrade.CommandVersion,
 		},
-	})
+	}
+	if err := errors.Join(p.addAdapterChecks(&cfg), p.addOutbox(&cfg)); err != nil {
+		return nil, err
+	}
+	opened, err := leases.Open(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -42,6 +42,8 @@ type Settings struct {
 	TLS        tlsSettings        `koanf:"tls"`
 	Bootstrap  []bootstrapMember  `koanf:"bootstrap"`
 	Redundancy redundancySettings `koanf:"redundancy"`
+	Adapters   adapterSettings    `koanf:"adapters"`
+	Outbox     outboxSettings     `koanf:"outbox"`
 	Log        logSettings        `koanf:"log"`
 	Clock      clockSettings      `koanf:"clock"`
 	Upgrade    upgradeSettings    `koanf:"upgrade"`
@@ -149,8 +151,10 @@ func defaultSettings(dev bool) Settings {
 			RecoverDwell: time.Minute, SelfTestNode: "i=2258",
 			ApplyHook: hookSettings{Timeout: redundancy.DefaultHookTimeout},
 		},
-		Log:     logSettings{Level: "info", Format: "text"},
-		Upgrade: upgradeSettings{CommandVersion: fsm.CommandVersion},
+		Adapters: defaultAdapterSettings(),
+		Outbox:   defaultOutboxSettings(),
+		Log:      logSettings{Level: "info", Format: "text"},
+		Upgrade:  upgradeSettings{CommandVersion: fsm.CommandVersion},
 	}
 }
 

@@ -71,6 +71,8 @@ func (s *Settings) check() error {
 	s.checkTLS(&f)
 	s.checkBootstrap(&f)
 	s.checkRedundancy(&f)
+	s.checkAdapters(&f)
+	s.checkOutbox(&f)
 	s.Raft.checkTiming(&f)
 	oneOf(&f, "storage.logStore", s.Storage.LogStore, node.LogStoreBolt, node.LogStoreWAL)
 	between(&f, "storage.snapshotEntries", s.Storage.SnapshotEntries, node.MinSnapshotEntries, node.MaxSnapshotEntries)

@@ -18,6 +18,8 @@ const (
 	OpenGates = false
 	// Amnesia lets a member vote whose disk is empty or old, as if it had never acknowledged anything.
 	Amnesia = false
+	// TrustUnassessed gives devices their levels back after an outage of their adapter, without an assessment.
+	TrustUnassessed = false
 )
 
 // Name returns the rule that is broken: none.

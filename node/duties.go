@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -106,7 +107,7 @@ func (n *Node) keepTime(l *Leadership) {
 		case !waiting:
 			due.Stop()
 		case wait <= 0:
-			l.ProposeOwn(&logv1.Command{Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}})
+			l.ProposeOwn(&logv1.Command{WallTime: timestamppb.New(n.cfg.Clock.Wall()), Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}})
 			due.Reset(dutyPause)
 			changed = nil
 		default:

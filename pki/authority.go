@@ -26,6 +26,7 @@ const (
 	authorityKeyFile = "ca.key"
 	membersDir       = "members"
 	peopleDir        = "people"
+	adaptersDir      = "adapters"
 )
 
 // Init makes the development authority of a site in dir: an ECDSA P-256 key and a self-signed certificate that can sign
@@ -67,6 +68,8 @@ type IssueRequest struct {
 	Hosts []string
 	// Person is the name of a person.
 	Person string
+	// Adapter is the name of an adapter of devices.
+	Adapter string
 	// Role is what the person may do; a member has none.
 	Role Role
 	// Validity is how long it lasts: 0 means DefaultValidity. It never outlasts the authority.
@@ -99,6 +102,8 @@ func Issue(dir string, request IssueRequest) (certFile, keyFile string, err erro
 	base := filepath.Join(dir, peopleDir, request.Person)
 	if request.Member != "" {
 		base = filepath.Join(dir, membersDir, request.Member)
+	} else if request.Adapter != "" {
+		base = filepath.Join(dir, adaptersDir, request.Adapter)
 	}
 	certFile, keyFile = base+".pem", base+".key"
 	return certFile, keyFile, writePair(certFile, keyFile, der, key)
@@ -106,7 +111,11 @@ func Issue(dir string, request IssueRequest) (certFile, keyFile string, err erro
 
 func (r *IssueRequest) check() error {
 	switch {
-	case r.Member == "" && r.Person == "":
+	case r.Adapter != "" && (r.Member != "" || r.Person != "" || r.Role != RoleNone || len(r.Hosts) > 0):
+		return errors.New("pki: adapter: it is no member or person, and has no role or hosts")
+	case r.Adapter != "" && !memberForm.MatchString(r.Adapter):
+		return fmt.Errorf("pki: adapter: %q does not match %s", r.Adapter, memberForm)
+	case r.Member == "" && r.Person == "" && r.Adapter == "":
 		return errors.New("pki: one of member and person is needed")
 	case r.Member != "" && r.Person != "":
 		return errors.New("pki: member and person exclude each other")
@@ -143,6 +152,9 @@ func (r *IssueRequest) template(authority *x509.Certificate) (*x509.Certificate,
 	}
 	identity := Identity{Site: authority.URIs[0].Host, Name: r.Person, Role: r.Role}
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	if r.Adapter != "" {
+		identity.Name, identity.Adapter = r.Adapter, true
+	}
 	if r.Member != "" {
 		identity.Name, identity.Member = r.Member, true
 		usages = append(usages, x509.ExtKeyUsageServerAuth)
@@ -236,7 +248,7 @@ func List(dir string) ([]Listed, error) {
 	}
 	site := authority.URIs[0].Host
 	files := []string{filepath.Join(dir, AuthorityFile)}
-	for _, sub := range []string{membersDir, peopleDir, applicationsDir} {
+	for _, sub := range []string{membersDir, peopleDir, adaptersDir, applicationsDir} {
 		if file := filepath.Join(dir, ApplicationAuthorityFile); sub == applicationsDir && exists(file) {
 			files = append(files, file)
 		}

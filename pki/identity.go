@@ -52,6 +52,8 @@ type Identity struct {
 	Role Role
 	// Member says that the holder is a member of the group.
 	Member bool
+	// Adapter says that the holder is the adapter of that name. It has no role.
+	Adapter bool
 }
 
 // URI returns the SPIFFE id that the identity has in a certificate.
@@ -59,6 +61,8 @@ func (i Identity) URI() *url.URL {
 	path := "/role/" + i.Role.String()
 	if i.Member {
 		path = "/member/" + i.Name
+	} else if i.Adapter {
+		path = "/adapter/" + i.Name
 	}
 	return &url.URL{Scheme: "spiffe", Host: i.Site, Path: path}
 }
@@ -88,7 +92,7 @@ func IdentityOf(certificate *x509.Certificate) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	if !identity.Member {
+	if !identity.Member && !identity.Adapter {
 		if err := checkCommonName(certificate.Subject.CommonName); err != nil {
 			return Identity{}, err
 		}
@@ -97,13 +101,13 @@ func IdentityOf(certificate *x509.Certificate) (Identity, error) {
 	return identity, nil
 }
 
-// parseURI accepts exactly the two forms of the package comment; a person's name is not in it.
+// parseURI accepts exactly the forms of the package comment; a person's name is not in it.
 func parseURI(u *url.URL) (Identity, error) {
 	refuse := func(why string) (Identity, error) {
 		return Identity{}, fmt.Errorf("pki: URI name %q %s", u.String(), why)
 	}
 	if u.Scheme != "spiffe" || u.Opaque != "" || u.User != nil || u.RawQuery != "" || u.ForceQuery || u.Fragment != "" || u.RawPath != "" {
-		return refuse("is not of the form spiffe://SITE/member/ID or spiffe://SITE/role/ROLE")
+		return refuse("is not of the form spiffe://SITE/member/ID, spiffe://SITE/adapter/NAME or spiffe://SITE/role/ROLE")
 	}
 	if !validSite(u.Host) {
 		return refuse("has no valid site")
@@ -115,6 +119,11 @@ func parseURI(u *url.URL) (Identity, error) {
 			return refuse("has no valid member id")
 		}
 		return Identity{Site: u.Host, Name: name, Role: RoleViewer, Member: true}, nil
+	case "adapter":
+		if !memberForm.MatchString(name) {
+			return refuse("has no valid name of an adapter")
+		}
+		return Identity{Site: u.Host, Name: name, Adapter: true}, nil
 	case "role":
 		role, err := ParseRole(name)
 		if err != nil {
@@ -122,7 +131,7 @@ func parseURI(u *url.URL) (Identity, error) {
 		}
 		return Identity{Site: u.Host, Role: role}, nil
 	}
-	return refuse("names neither a member nor a role")
+	return refuse("names neither a member nor a role nor an adapter")
 }
 
 func validSite(site string) bool {

@@ -51,3 +51,19 @@ http:
     - {selector: quorate.v1.EventService.ListEvents, get: "/v1/events:list"}
     - {selector: quorate.v1.OverviewService.GetOverview, get: /v1/overview}
     - {selector: quorate.v1.SnapshotService.SaveSnapshot, get: /v1/snapshot}
+    - {selector: quorate.v1.AdapterService.PutAdapter, put: "/v1/adapters/{adapter}", body: "*"}
+    - {selector: quorate.v1.AdapterService.RemoveAdapter, delete: "/v1/adapters/{adapter}"}
+    - {selector: quorate.v1.AdapterService.GetAdapter, get: "/v1/adapters/{adapter}"}
+    - {selector: quorate.v1.AdapterService.ListAdapters, get: /v1/adapters}
+    - {selector: quorate.v1.AdapterService.RequestAudit, post: "/v1/adapters/{adapter}:requestAudit", body: "*"}
+    - {selector: quorate.v1.DeviceService.RegisterDevices, post: "/v1/adapters/{adapter}/devices:register", body: "*"}
+    - {selector: quorate.v1.DeviceService.RemoveDevices, post: "/v1/adapters/{adapter}/devices:remove", body: "*"}
+    - {selector: quorate.v1.DeviceService.ReportHeartbeats, post: "/v1/adapters/{adapter}/devices:reportHeartbeats", body: "*"}
+    - {selector: quorate.v1.DeviceService.ReportLevels, post: "/v1/adapters/{adapter}/devices:reportLevels", body: "*"}
+    - {selector: quorate.v1.DeviceService.ConfirmDevices, post: "/v1/adapters/{adapter}/devices:confirm", body: "*"}
+    - {selector: quorate.v1.DeviceService.WatchAudits, get: "/v1/adapters/{adapter}/audits"}
+    - {selector: quorate.v1.DeviceService.AnswerAudit, post: "/v1/adapters/{adapter}:answerAudit", body: "*"}
+    - {selector: quorate.v1.DeviceService.PlanAbsence, post: "/v1/devices:planAbsence", body: "*"}
+    - {selector: quorate.v1.DeviceService.GetDevices, get: "/v1/devices:get"}
+    - {selector: quorate.v1.DeviceService.ListDevices, get: /v1/devices}
+    - {selector: quorate.v1.DeviceService.WatchDevices, get: "/v1/devices:watch"}

@@ -22,6 +22,7 @@ type caller struct {
 	name    string
 	role    pki.Role
 	member  bool
+	adapter bool
 	address string
 }
 
@@ -36,7 +37,7 @@ func callerOf(certificate *x509.Certificate, address string) (caller, error) {
 	if err != nil {
 		return caller{}, err
 	}
-	return caller{name: identity.Name, role: identity.Role, member: identity.Member, address: address}, nil
+	return caller{name: identity.Name, role: identity.Role, member: identity.Member, adapter: identity.Adapter, address: address}, nil
 }
 
 // actor is the caller as commands and records show it.
@@ -44,6 +45,8 @@ func (c caller) actor() *quoratev1.Actor {
 	role := c.role.String()
 	if c.member {
 		role = "member"
+	} else if c.adapter {
+		role = "adapter"
 	}
 	return &quoratev1.Actor{Name: c.name, Role: role, Address: c.address}
 }
@@ -175,6 +178,9 @@ func forwardedCaller(ctx context.Context) (caller, error) {
 	c := caller{name: actor.GetName(), address: actor.GetAddress()}
 	if c.member = actor.GetRole() == "member"; c.member {
 		c.role = pki.RoleViewer
+		return c, nil
+	}
+	if c.adapter = actor.GetRole() == "adapter"; c.adapter {
 		return c, nil
 	}
 	var err error

@@ -15,7 +15,7 @@ import (
 // validation and audit are in one place. Address says where the caller came from; it is for the
 // records. The connection is the server's and ends with it.
 func (s *Server) InProcess(who pki.Identity, address string) (grpc.ClientConnInterface, error) {
-	md, err := forward(caller{name: who.Name, role: who.Role, member: who.Member, address: address})
+	md, err := forward(caller{name: who.Name, role: who.Role, member: who.Member, adapter: who.Adapter, address: address})
 	if err != nil {
 		return nil, fmt.Errorf("rpc: %w", err)
 	}

@@ -58,6 +58,9 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if ctx, err = s.admit(ctx, c); err != nil {
 		return nil, err
 	}
+	if err := authorizeRequest(c.caller, request); err != nil {
+		return nil, err
+	}
 	if err := s.validate(request); err != nil {
 		return nil, err
 	}
@@ -211,6 +214,9 @@ func (s *checkedStream) RecvMsg(message any) error {
 	}
 	// A stream may go on for long, and each of its questions is as a call of its own to whoever may no longer ask.
 	if _, err := identify(s.ctx, s.server.config.Now()); err != nil {
+		return err
+	}
+	if err := authorizeRequest(callerFrom(s.ctx), message); err != nil {
 		return err
 	}
 	return s.server.validate(message)

@@ -20,6 +20,8 @@ type rule struct {
 	audited bool
 	// kind selects the limit that its calls count against.
 	kind quoratev1.CallKind
+	// adapters may call it too, each for itself.
+	adapters bool
 }
 
 const (
@@ -64,7 +66,7 @@ func rulesOf(methods []protoreflect.MethodDescriptor) map[string]rule {
 	for _, method := range methods {
 		access := proto.GetExtension(method.Options(), quoratev1.E_Access).(*quoratev1.Access)
 		if role, ok := roles[access.GetRole()]; ok {
-			all[fullName(method)] = rule{role: role, audited: access.GetAudited(), kind: access.GetKind()}
+			all[fullName(method)] = rule{role: role, audited: access.GetAudited(), kind: access.GetKind(), adapters: access.GetAdapters()}
 		}
 	}
 	return all
@@ -111,8 +113,22 @@ func May(role pki.Role, method string) bool {
 
 // authorize refuses a caller whose role is too low. A method without a rule is refused to all.
 func (c *call) authorize() error {
-	if c.rule.role != pki.RoleNone && c.caller.role >= c.rule.role {
+	if c.rule.role != pki.RoleNone && c.caller.role >= c.rule.role || c.rule.adapters && c.caller.adapter {
 		return nil
 	}
 	return permissionDenied(c.caller, c.method, c.rule.role)
+}
+
+// authorizeRequest refuses an adapter whose request names another one, or none.
+func authorizeRequest(who caller, request any) error {
+	if !who.adapter {
+		return nil
+	}
+	if chunk, ok := request.(*quoratev1.StreamRegistrationRequest); ok {
+		request = chunk.GetRequest()
+	}
+	if named, ok := request.(interface{ GetAdapter() string }); ok && named.GetAdapter() == who.name {
+		return nil
+	}
+	return permissionDenied(who, "a request that does not name this adapter", pki.RoleOperator)
 }

@@ -47,6 +47,8 @@ type Node interface {
 	Read(context.Context, *quoratev1.ReadOptions) (node.View, error)
 	// Local returns the member's own state as it is.
 	Local() node.View
+	// Changed is closed when the next batch of entries has been applied.
+	Changed() <-chan struct{}
 	// RenewGate asks the leader for a gate lease, and waits until there is something to tell or for a quarter of the lease.
 	RenewGate(context.Context, *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error)
 	// Watch streams the events of a revision and later, 0 meaning from now on.
@@ -94,6 +96,8 @@ type Config struct {
 	Metrics *telemetry.Metrics
 	// Page is the web page. Nil means that there is none.
 	Page Page
+	// AllowAdapterURL says why members may not call a health or audit URL of an adapter. Nil allows all.
+	AllowAdapterURL func(url string) error
 	// Version goes into the OpenAPI document.
 	Version string
 	// Now is the wall clock; nil means time.Now.

@@ -311,3 +311,7 @@ func (c peerClient) RenewServing(ctx context.Context, in *peerv1.RenewServingReq
 func (c peerClient) RenewGate(ctx context.Context, in *peerv1.RenewGateRequest, _ ...grpc.CallOption) (*peerv1.RenewGateResponse, error) {
 	return call(ctx, c, in, peerv1.PeerServiceServer.RenewGate)
 }
+
+func (c peerClient) CheckAdapter(ctx context.Context, in *peerv1.CheckAdapterRequest, _ ...grpc.CallOption) (*peerv1.CheckAdapterResponse, error) {
+	return call(ctx, c, in, peerv1.PeerServiceServer.CheckAdapter)
+}

@@ -53,6 +53,8 @@ type Event struct {
 	//	*Event_PartitionChanged
 	//	*Event_PartitionSettingsChanged
 	//	*Event_InstanceChanged
+	//	*Event_AdapterChanged
+	//	*Event_DevicesRemoved
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -279,6 +281,24 @@ func (x *Event) GetInstanceChanged() *InstanceChange {
 	return nil
 }
 
+func (x *Event) GetAdapterChanged() *AdapterChange {
+	if x != nil {
+		if x, ok := x.Body.(*Event_AdapterChanged); ok {
+			return x.AdapterChanged
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetDevicesRemoved() *DevicesRemoved {
+	if x != nil {
+		if x, ok := x.Body.(*Event_DevicesRemoved); ok {
+			return x.DevicesRemoved
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -343,6 +363,14 @@ type Event_InstanceChanged struct {
 	InstanceChanged *InstanceChange `protobuf:"bytes,33,opt,name=instance_changed,json=instanceChanged,proto3,oneof"`
 }
 
+type Event_AdapterChanged struct {
+	AdapterChanged *AdapterChange `protobuf:"bytes,40,opt,name=adapter_changed,json=adapterChanged,proto3,oneof"`
+}
+
+type Event_DevicesRemoved struct {
+	DevicesRemoved *DevicesRemoved `protobuf:"bytes,41,opt,name=devices_removed,json=devicesRemoved,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -372,6 +400,10 @@ func (*Event_PartitionChanged) isEvent_Body() {}
 func (*Event_PartitionSettingsChanged) isEvent_Body() {}
 
 func (*Event_InstanceChanged) isEvent_Body() {}
+
+func (*Event_AdapterChanged) isEvent_Body() {}
+
+func (*Event_DevicesRemoved) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -779,8 +811,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcf\n" +
-	"\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xdc\v\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -809,7 +840,9 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x12partitions_created\x18\x1e \x01(\v2\x1d.quorate.v1.PartitionsCreatedH\x00R\x11partitionsCreated\x12J\n" +
 	"\x11partition_changed\x18\x1f \x01(\v2\x1b.quorate.v1.PartitionChangeH\x00R\x10partitionChanged\x12]\n" +
 	"\x1apartition_settings_changed\x18  \x01(\v2\x1d.quorate.v1.PartitionSettingsH\x00R\x18partitionSettingsChanged\x12G\n" +
-	"\x10instance_changed\x18! \x01(\v2\x1a.quorate.v1.InstanceChangeH\x00R\x0finstanceChangedB\x06\n" +
+	"\x10instance_changed\x18! \x01(\v2\x1a.quorate.v1.InstanceChangeH\x00R\x0finstanceChanged\x12D\n" +
+	"\x0fadapter_changed\x18( \x01(\v2\x19.quorate.v1.AdapterChangeH\x00R\x0eadapterChanged\x12E\n" +
+	"\x0fdevices_removed\x18) \x01(\v2\x1a.quorate.v1.DevicesRemovedH\x00R\x0edevicesRemovedB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -882,8 +915,10 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*PartitionChange)(nil),       // 17: quorate.v1.PartitionChange
 	(*PartitionSettings)(nil),     // 18: quorate.v1.PartitionSettings
 	(*InstanceChange)(nil),        // 19: quorate.v1.InstanceChange
-	(*ResponseHeader)(nil),        // 20: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 21: quorate.v1.ReadOptions
+	(*AdapterChange)(nil),         // 20: quorate.v1.AdapterChange
+	(*DevicesRemoved)(nil),        // 21: quorate.v1.DevicesRemoved
+	(*ResponseHeader)(nil),        // 22: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 23: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -904,20 +939,22 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	17, // 15: quorate.v1.Event.partition_changed:type_name -> quorate.v1.PartitionChange
 	18, // 16: quorate.v1.Event.partition_settings_changed:type_name -> quorate.v1.PartitionSettings
 	19, // 17: quorate.v1.Event.instance_changed:type_name -> quorate.v1.InstanceChange
-	20, // 18: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 19: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	21, // 20: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	20, // 21: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 22: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 23: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 24: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 25: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 26: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	25, // [25:27] is the sub-list for method output_type
-	23, // [23:25] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	20, // 18: quorate.v1.Event.adapter_changed:type_name -> quorate.v1.AdapterChange
+	21, // 19: quorate.v1.Event.devices_removed:type_name -> quorate.v1.DevicesRemoved
+	22, // 20: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 21: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	23, // 22: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	22, // 23: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 24: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 25: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 26: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 27: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 28: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	27, // [27:29] is the sub-list for method output_type
+	25, // [25:27] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -925,7 +962,9 @@ func file_quorate_v1_event_proto_init() {
 	if File_quorate_v1_event_proto != nil {
 		return
 	}
+	file_quorate_v1_adapter_proto_init()
 	file_quorate_v1_apply_proto_init()
+	file_quorate_v1_device_proto_init()
 	file_quorate_v1_gate_proto_init()
 	file_quorate_v1_header_proto_init()
 	file_quorate_v1_lease_proto_init()
@@ -950,6 +989,8 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_PartitionChanged)(nil),
 		(*Event_PartitionSettingsChanged)(nil),
 		(*Event_InstanceChanged)(nil),
+		(*Event_AdapterChanged)(nil),
+		(*Event_DevicesRemoved)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -139,6 +139,18 @@ type Command struct {
 	//	*Command_RegisterInstance
 	//	*Command_RemoveInstance
 	//	*Command_ForgetInstance
+	//	*Command_PutAdapter
+	//	*Command_RemoveAdapter
+	//	*Command_RequestAudit
+	//	*Command_SetAdapterHealth
+	//	*Command_ConfirmDevices
+	//	*Command_AnswerAudit
+	//	*Command_RegisterDevices
+	//	*Command_RemoveDevices
+	//	*Command_PlanAbsence
+	//	*Command_ReportEdges
+	//	*Command_AdvanceSink
+	//	*Command_RemoveSink
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -490,6 +502,114 @@ func (x *Command) GetForgetInstance() *ForgetInstance {
 	return nil
 }
 
+func (x *Command) GetPutAdapter() *PutAdapter {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PutAdapter); ok {
+			return x.PutAdapter
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveAdapter() *RemoveAdapter {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RemoveAdapter); ok {
+			return x.RemoveAdapter
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRequestAudit() *RequestAudit {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RequestAudit); ok {
+			return x.RequestAudit
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetAdapterHealth() *SetAdapterHealth {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetAdapterHealth); ok {
+			return x.SetAdapterHealth
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfirmDevices() *ConfirmDevices {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ConfirmDevices); ok {
+			return x.ConfirmDevices
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAnswerAudit() *AnswerAudit {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AnswerAudit); ok {
+			return x.AnswerAudit
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRegisterDevices() *RegisterDevices {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RegisterDevices); ok {
+			return x.RegisterDevices
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveDevices() *RemoveDevices {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RemoveDevices); ok {
+			return x.RemoveDevices
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPlanAbsence() *PlanAbsence {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PlanAbsence); ok {
+			return x.PlanAbsence
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReportEdges() *ReportEdges {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReportEdges); ok {
+			return x.ReportEdges
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAdvanceSink() *AdvanceSink {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AdvanceSink); ok {
+			return x.AdvanceSink
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveSink() *RemoveSink {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RemoveSink); ok {
+			return x.RemoveSink
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -622,6 +742,54 @@ type Command_ForgetInstance struct {
 	ForgetInstance *ForgetInstance `protobuf:"bytes,92,opt,name=forget_instance,json=forgetInstance,proto3,oneof"`
 }
 
+type Command_PutAdapter struct {
+	PutAdapter *PutAdapter `protobuf:"bytes,100,opt,name=put_adapter,json=putAdapter,proto3,oneof"`
+}
+
+type Command_RemoveAdapter struct {
+	RemoveAdapter *RemoveAdapter `protobuf:"bytes,101,opt,name=remove_adapter,json=removeAdapter,proto3,oneof"`
+}
+
+type Command_RequestAudit struct {
+	RequestAudit *RequestAudit `protobuf:"bytes,102,opt,name=request_audit,json=requestAudit,proto3,oneof"`
+}
+
+type Command_SetAdapterHealth struct {
+	SetAdapterHealth *SetAdapterHealth `protobuf:"bytes,103,opt,name=set_adapter_health,json=setAdapterHealth,proto3,oneof"`
+}
+
+type Command_ConfirmDevices struct {
+	ConfirmDevices *ConfirmDevices `protobuf:"bytes,104,opt,name=confirm_devices,json=confirmDevices,proto3,oneof"`
+}
+
+type Command_AnswerAudit struct {
+	AnswerAudit *AnswerAudit `protobuf:"bytes,105,opt,name=answer_audit,json=answerAudit,proto3,oneof"`
+}
+
+type Command_RegisterDevices struct {
+	RegisterDevices *RegisterDevices `protobuf:"bytes,106,opt,name=register_devices,json=registerDevices,proto3,oneof"`
+}
+
+type Command_RemoveDevices struct {
+	RemoveDevices *RemoveDevices `protobuf:"bytes,107,opt,name=remove_devices,json=removeDevices,proto3,oneof"`
+}
+
+type Command_PlanAbsence struct {
+	PlanAbsence *PlanAbsence `protobuf:"bytes,108,opt,name=plan_absence,json=planAbsence,proto3,oneof"`
+}
+
+type Command_ReportEdges struct {
+	ReportEdges *ReportEdges `protobuf:"bytes,109,opt,name=report_edges,json=reportEdges,proto3,oneof"`
+}
+
+type Command_AdvanceSink struct {
+	AdvanceSink *AdvanceSink `protobuf:"bytes,110,opt,name=advance_sink,json=advanceSink,proto3,oneof"`
+}
+
+type Command_RemoveSink struct {
+	RemoveSink *RemoveSink `protobuf:"bytes,111,opt,name=remove_sink,json=removeSink,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -685,6 +853,30 @@ func (*Command_RegisterInstance) isCommand_Body() {}
 func (*Command_RemoveInstance) isCommand_Body() {}
 
 func (*Command_ForgetInstance) isCommand_Body() {}
+
+func (*Command_PutAdapter) isCommand_Body() {}
+
+func (*Command_RemoveAdapter) isCommand_Body() {}
+
+func (*Command_RequestAudit) isCommand_Body() {}
+
+func (*Command_SetAdapterHealth) isCommand_Body() {}
+
+func (*Command_ConfirmDevices) isCommand_Body() {}
+
+func (*Command_AnswerAudit) isCommand_Body() {}
+
+func (*Command_RegisterDevices) isCommand_Body() {}
+
+func (*Command_RemoveDevices) isCommand_Body() {}
+
+func (*Command_PlanAbsence) isCommand_Body() {}
+
+func (*Command_ReportEdges) isCommand_Body() {}
+
+func (*Command_AdvanceSink) isCommand_Body() {}
+
+func (*Command_RemoveSink) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -2730,12 +2922,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe2\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xa8\x19\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -2778,7 +2970,21 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x16set_partition_settings\x18X \x01(\v2$.quorate.log.v1.SetPartitionSettingsH\x00R\x14setPartitionSettings\x12O\n" +
 	"\x11register_instance\x18Z \x01(\v2 .quorate.log.v1.RegisterInstanceH\x00R\x10registerInstance\x12I\n" +
 	"\x0fremove_instance\x18[ \x01(\v2\x1e.quorate.log.v1.RemoveInstanceH\x00R\x0eremoveInstance\x12I\n" +
-	"\x0fforget_instance\x18\\ \x01(\v2\x1e.quorate.log.v1.ForgetInstanceH\x00R\x0eforgetInstanceB\x06\n" +
+	"\x0fforget_instance\x18\\ \x01(\v2\x1e.quorate.log.v1.ForgetInstanceH\x00R\x0eforgetInstance\x12=\n" +
+	"\vput_adapter\x18d \x01(\v2\x1a.quorate.log.v1.PutAdapterH\x00R\n" +
+	"putAdapter\x12F\n" +
+	"\x0eremove_adapter\x18e \x01(\v2\x1d.quorate.log.v1.RemoveAdapterH\x00R\rremoveAdapter\x12C\n" +
+	"\rrequest_audit\x18f \x01(\v2\x1c.quorate.log.v1.RequestAuditH\x00R\frequestAudit\x12P\n" +
+	"\x12set_adapter_health\x18g \x01(\v2 .quorate.log.v1.SetAdapterHealthH\x00R\x10setAdapterHealth\x12I\n" +
+	"\x0fconfirm_devices\x18h \x01(\v2\x1e.quorate.log.v1.ConfirmDevicesH\x00R\x0econfirmDevices\x12@\n" +
+	"\fanswer_audit\x18i \x01(\v2\x1b.quorate.log.v1.AnswerAuditH\x00R\vanswerAudit\x12L\n" +
+	"\x10register_devices\x18j \x01(\v2\x1f.quorate.log.v1.RegisterDevicesH\x00R\x0fregisterDevices\x12F\n" +
+	"\x0eremove_devices\x18k \x01(\v2\x1d.quorate.log.v1.RemoveDevicesH\x00R\rremoveDevices\x12@\n" +
+	"\fplan_absence\x18l \x01(\v2\x1b.quorate.log.v1.PlanAbsenceH\x00R\vplanAbsence\x12@\n" +
+	"\freport_edges\x18m \x01(\v2\x1b.quorate.log.v1.ReportEdgesH\x00R\vreportEdges\x12@\n" +
+	"\fadvance_sink\x18n \x01(\v2\x1b.quorate.log.v1.AdvanceSinkH\x00R\vadvanceSink\x12=\n" +
+	"\vremove_sink\x18o \x01(\v2\x1a.quorate.log.v1.RemoveSinkH\x00R\n" +
+	"removeSinkB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -2987,11 +3193,23 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*SyncMembers_Member)(nil),    // 34: quorate.log.v1.SyncMembers.Member
 	(*v1.Actor)(nil),              // 35: quorate.v1.Actor
 	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*v1.Topology)(nil),           // 37: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 38: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 40: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 41: quorate.v1.PartitionSettings
+	(*PutAdapter)(nil),            // 37: quorate.log.v1.PutAdapter
+	(*RemoveAdapter)(nil),         // 38: quorate.log.v1.RemoveAdapter
+	(*RequestAudit)(nil),          // 39: quorate.log.v1.RequestAudit
+	(*SetAdapterHealth)(nil),      // 40: quorate.log.v1.SetAdapterHealth
+	(*ConfirmDevices)(nil),        // 41: quorate.log.v1.ConfirmDevices
+	(*AnswerAudit)(nil),           // 42: quorate.log.v1.AnswerAudit
+	(*RegisterDevices)(nil),       // 43: quorate.log.v1.RegisterDevices
+	(*RemoveDevices)(nil),         // 44: quorate.log.v1.RemoveDevices
+	(*PlanAbsence)(nil),           // 45: quorate.log.v1.PlanAbsence
+	(*ReportEdges)(nil),           // 46: quorate.log.v1.ReportEdges
+	(*AdvanceSink)(nil),           // 47: quorate.log.v1.AdvanceSink
+	(*RemoveSink)(nil),            // 48: quorate.log.v1.RemoveSink
+	(*v1.Topology)(nil),           // 49: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 50: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 52: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 53: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3029,19 +3247,31 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	31, // 32: quorate.log.v1.Command.register_instance:type_name -> quorate.log.v1.RegisterInstance
 	32, // 33: quorate.log.v1.Command.remove_instance:type_name -> quorate.log.v1.RemoveInstance
 	33, // 34: quorate.log.v1.Command.forget_instance:type_name -> quorate.log.v1.ForgetInstance
-	37, // 35: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	36, // 36: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	34, // 37: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	38, // 38: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	39, // 39: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	39, // 40: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	40, // 41: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	41, // 42: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	37, // 35: quorate.log.v1.Command.put_adapter:type_name -> quorate.log.v1.PutAdapter
+	38, // 36: quorate.log.v1.Command.remove_adapter:type_name -> quorate.log.v1.RemoveAdapter
+	39, // 37: quorate.log.v1.Command.request_audit:type_name -> quorate.log.v1.RequestAudit
+	40, // 38: quorate.log.v1.Command.set_adapter_health:type_name -> quorate.log.v1.SetAdapterHealth
+	41, // 39: quorate.log.v1.Command.confirm_devices:type_name -> quorate.log.v1.ConfirmDevices
+	42, // 40: quorate.log.v1.Command.answer_audit:type_name -> quorate.log.v1.AnswerAudit
+	43, // 41: quorate.log.v1.Command.register_devices:type_name -> quorate.log.v1.RegisterDevices
+	44, // 42: quorate.log.v1.Command.remove_devices:type_name -> quorate.log.v1.RemoveDevices
+	45, // 43: quorate.log.v1.Command.plan_absence:type_name -> quorate.log.v1.PlanAbsence
+	46, // 44: quorate.log.v1.Command.report_edges:type_name -> quorate.log.v1.ReportEdges
+	47, // 45: quorate.log.v1.Command.advance_sink:type_name -> quorate.log.v1.AdvanceSink
+	48, // 46: quorate.log.v1.Command.remove_sink:type_name -> quorate.log.v1.RemoveSink
+	49, // 47: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	36, // 48: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	34, // 49: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	50, // 50: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	51, // 51: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	51, // 52: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	52, // 53: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	53, // 54: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3049,6 +3279,7 @@ func file_quorate_log_v1_entry_proto_init() {
 	if File_quorate_log_v1_entry_proto != nil {
 		return
 	}
+	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_entry_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_OpenTerm)(nil),
 		(*Command_Tick)(nil),
@@ -3082,6 +3313,18 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_RegisterInstance)(nil),
 		(*Command_RemoveInstance)(nil),
 		(*Command_ForgetInstance)(nil),
+		(*Command_PutAdapter)(nil),
+		(*Command_RemoveAdapter)(nil),
+		(*Command_RequestAudit)(nil),
+		(*Command_SetAdapterHealth)(nil),
+		(*Command_ConfirmDevices)(nil),
+		(*Command_AnswerAudit)(nil),
+		(*Command_RegisterDevices)(nil),
+		(*Command_RemoveDevices)(nil),
+		(*Command_PlanAbsence)(nil),
+		(*Command_ReportEdges)(nil),
+		(*Command_AdvanceSink)(nil),
+		(*Command_RemoveSink)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -109,6 +109,9 @@ type Outcome struct {
 	//	*Outcome_PartitionMoved
 	//	*Outcome_PartitionSettings
 	//	*Outcome_Instance
+	//	*Outcome_Adapter
+	//	*Outcome_Registration
+	//	*Outcome_EdgesApplied
 	Result        isOutcome_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -262,6 +265,33 @@ func (x *Outcome) GetInstance() *v1.Instance {
 	return nil
 }
 
+func (x *Outcome) GetAdapter() *v1.Adapter {
+	if x != nil {
+		if x, ok := x.Result.(*Outcome_Adapter); ok {
+			return x.Adapter
+		}
+	}
+	return nil
+}
+
+func (x *Outcome) GetRegistration() *v1.Registration {
+	if x != nil {
+		if x, ok := x.Result.(*Outcome_Registration); ok {
+			return x.Registration
+		}
+	}
+	return nil
+}
+
+func (x *Outcome) GetEdgesApplied() *EdgesApplied {
+	if x != nil {
+		if x, ok := x.Result.(*Outcome_EdgesApplied); ok {
+			return x.EdgesApplied
+		}
+	}
+	return nil
+}
+
 type isOutcome_Result interface {
 	isOutcome_Result()
 }
@@ -306,6 +336,18 @@ type Outcome_Instance struct {
 	Instance *v1.Instance `protobuf:"bytes,19,opt,name=instance,proto3,oneof"`
 }
 
+type Outcome_Adapter struct {
+	Adapter *v1.Adapter `protobuf:"bytes,20,opt,name=adapter,proto3,oneof"`
+}
+
+type Outcome_Registration struct {
+	Registration *v1.Registration `protobuf:"bytes,21,opt,name=registration,proto3,oneof"`
+}
+
+type Outcome_EdgesApplied struct {
+	EdgesApplied *EdgesApplied `protobuf:"bytes,22,opt,name=edges_applied,json=edgesApplied,proto3,oneof"`
+}
+
 func (*Outcome_Refusal) isOutcome_Result() {}
 
 func (*Outcome_Done) isOutcome_Result() {}
@@ -325,6 +367,12 @@ func (*Outcome_PartitionMoved) isOutcome_Result() {}
 func (*Outcome_PartitionSettings) isOutcome_Result() {}
 
 func (*Outcome_Instance) isOutcome_Result() {}
+
+func (*Outcome_Adapter) isOutcome_Result() {}
+
+func (*Outcome_Registration) isOutcome_Result() {}
+
+func (*Outcome_EdgesApplied) isOutcome_Result() {}
 
 // Done is the result of a command that has nothing more to say.
 type Done struct {
@@ -546,7 +594,7 @@ var File_quorate_log_v1_outcome_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_outcome_proto_rawDesc = "" +
 	"\n" +
-	"\x1cquorate/log/v1/outcome.proto\x12\x0equorate.log.v1\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x05\n" +
+	"\x1cquorate/log/v1/outcome.proto\x12\x0equorate.log.v1\x1a\x1bquorate/log/v1/device.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x19quorate/v1/topology.proto\"\x81\a\n" +
 	"\aOutcome\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12\x1e\n" +
@@ -563,7 +611,10 @@ const file_quorate_log_v1_outcome_proto_rawDesc = "" +
 	"\x0fpartitions_made\x18\x10 \x01(\v2\x1e.quorate.log.v1.PartitionsMadeH\x00R\x0epartitionsMade\x12I\n" +
 	"\x0fpartition_moved\x18\x11 \x01(\v2\x1e.quorate.log.v1.PartitionMovedH\x00R\x0epartitionMoved\x12N\n" +
 	"\x12partition_settings\x18\x12 \x01(\v2\x1d.quorate.v1.PartitionSettingsH\x00R\x11partitionSettings\x122\n" +
-	"\binstance\x18\x13 \x01(\v2\x14.quorate.v1.InstanceH\x00R\binstanceB\b\n" +
+	"\binstance\x18\x13 \x01(\v2\x14.quorate.v1.InstanceH\x00R\binstance\x12/\n" +
+	"\aadapter\x18\x14 \x01(\v2\x13.quorate.v1.AdapterH\x00R\aadapter\x12>\n" +
+	"\fregistration\x18\x15 \x01(\v2\x18.quorate.v1.RegistrationH\x00R\fregistration\x12C\n" +
+	"\redges_applied\x18\x16 \x01(\v2\x1c.quorate.log.v1.EdgesAppliedH\x00R\fedgesAppliedB\b\n" +
 	"\x06result\"\x06\n" +
 	"\x04Done\"\xf7\x01\n" +
 	"\aRefusal\x12(\n" +
@@ -618,7 +669,10 @@ var file_quorate_log_v1_outcome_proto_goTypes = []any{
 	(*v1.Rollout)(nil),           // 10: quorate.v1.Rollout
 	(*v1.PartitionSettings)(nil), // 11: quorate.v1.PartitionSettings
 	(*v1.Instance)(nil),          // 12: quorate.v1.Instance
-	(*v1.Partition)(nil),         // 13: quorate.v1.Partition
+	(*v1.Adapter)(nil),           // 13: quorate.v1.Adapter
+	(*v1.Registration)(nil),      // 14: quorate.v1.Registration
+	(*EdgesApplied)(nil),         // 15: quorate.log.v1.EdgesApplied
+	(*v1.Partition)(nil),         // 16: quorate.v1.Partition
 }
 var file_quorate_log_v1_outcome_proto_depIdxs = []int32{
 	3,  // 0: quorate.log.v1.Outcome.refusal:type_name -> quorate.log.v1.Refusal
@@ -631,14 +685,17 @@ var file_quorate_log_v1_outcome_proto_depIdxs = []int32{
 	5,  // 7: quorate.log.v1.Outcome.partition_moved:type_name -> quorate.log.v1.PartitionMoved
 	11, // 8: quorate.log.v1.Outcome.partition_settings:type_name -> quorate.v1.PartitionSettings
 	12, // 9: quorate.log.v1.Outcome.instance:type_name -> quorate.v1.Instance
-	0,  // 10: quorate.log.v1.Refusal.kind:type_name -> quorate.log.v1.Kind
-	6,  // 11: quorate.log.v1.Refusal.details:type_name -> quorate.log.v1.Refusal.DetailsEntry
-	13, // 12: quorate.log.v1.PartitionMoved.partition:type_name -> quorate.v1.Partition
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 10: quorate.log.v1.Outcome.adapter:type_name -> quorate.v1.Adapter
+	14, // 11: quorate.log.v1.Outcome.registration:type_name -> quorate.v1.Registration
+	15, // 12: quorate.log.v1.Outcome.edges_applied:type_name -> quorate.log.v1.EdgesApplied
+	0,  // 13: quorate.log.v1.Refusal.kind:type_name -> quorate.log.v1.Kind
+	6,  // 14: quorate.log.v1.Refusal.details:type_name -> quorate.log.v1.Refusal.DetailsEntry
+	16, // 15: quorate.log.v1.PartitionMoved.partition:type_name -> quorate.v1.Partition
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_outcome_proto_init() }
@@ -646,6 +703,7 @@ func file_quorate_log_v1_outcome_proto_init() {
 	if File_quorate_log_v1_outcome_proto != nil {
 		return
 	}
+	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_outcome_proto_msgTypes[0].OneofWrappers = []any{
 		(*Outcome_Refusal)(nil),
 		(*Outcome_Done)(nil),
@@ -657,6 +715,9 @@ func file_quorate_log_v1_outcome_proto_init() {
 		(*Outcome_PartitionMoved)(nil),
 		(*Outcome_PartitionSettings)(nil),
 		(*Outcome_Instance)(nil),
+		(*Outcome_Adapter)(nil),
+		(*Outcome_Registration)(nil),
+		(*Outcome_EdgesApplied)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -42,6 +42,11 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_PartitionsOfGroup
 	//	*SnapshotRecord_Instance
 	//	*SnapshotRecord_Group
+	//	*SnapshotRecord_DevicesOfGroup
+	//	*SnapshotRecord_Adapter
+	//	*SnapshotRecord_Devices
+	//	*SnapshotRecord_DeviceChanges
+	//	*SnapshotRecord_Sink
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -210,6 +215,51 @@ func (x *SnapshotRecord) GetGroup() *GroupRecord {
 	return nil
 }
 
+func (x *SnapshotRecord) GetDevicesOfGroup() *DevicesRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_DevicesOfGroup); ok {
+			return x.DevicesOfGroup
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetAdapter() *AdapterRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Adapter); ok {
+			return x.Adapter
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetDevices() *DeviceBlock {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Devices); ok {
+			return x.Devices
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetDeviceChanges() *DeviceChanges {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_DeviceChanges); ok {
+			return x.DeviceChanges
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetSink() *v1.Sink {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Sink); ok {
+			return x.Sink
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -270,6 +320,26 @@ type SnapshotRecord_Group struct {
 	Group *GroupRecord `protobuf:"bytes,14,opt,name=group,proto3,oneof"`
 }
 
+type SnapshotRecord_DevicesOfGroup struct {
+	DevicesOfGroup *DevicesRecord `protobuf:"bytes,15,opt,name=devices_of_group,json=devicesOfGroup,proto3,oneof"`
+}
+
+type SnapshotRecord_Adapter struct {
+	Adapter *AdapterRecord `protobuf:"bytes,16,opt,name=adapter,proto3,oneof"`
+}
+
+type SnapshotRecord_Devices struct {
+	Devices *DeviceBlock `protobuf:"bytes,17,opt,name=devices,proto3,oneof"`
+}
+
+type SnapshotRecord_DeviceChanges struct {
+	DeviceChanges *DeviceChanges `protobuf:"bytes,18,opt,name=device_changes,json=deviceChanges,proto3,oneof"`
+}
+
+type SnapshotRecord_Sink struct {
+	Sink *v1.Sink `protobuf:"bytes,19,opt,name=sink,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -297,6 +367,16 @@ func (*SnapshotRecord_PartitionsOfGroup) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_Instance) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Group) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_DevicesOfGroup) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Adapter) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Devices) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_DeviceChanges) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Sink) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -990,7 +1070,7 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xc2\x06\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xf1\b\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1010,7 +1090,12 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\tmigration\x18\v \x01(\v2\x1f.quorate.log.v1.MigrationRecordH\x00R\tmigration\x12R\n" +
 	"\x13partitions_of_group\x18\f \x01(\v2 .quorate.log.v1.PartitionsRecordH\x00R\x11partitionsOfGroup\x12<\n" +
 	"\binstance\x18\r \x01(\v2\x1e.quorate.log.v1.InstanceRecordH\x00R\binstance\x123\n" +
-	"\x05group\x18\x0e \x01(\v2\x1b.quorate.log.v1.GroupRecordH\x00R\x05groupB\x06\n" +
+	"\x05group\x18\x0e \x01(\v2\x1b.quorate.log.v1.GroupRecordH\x00R\x05group\x12I\n" +
+	"\x10devices_of_group\x18\x0f \x01(\v2\x1d.quorate.log.v1.DevicesRecordH\x00R\x0edevicesOfGroup\x129\n" +
+	"\aadapter\x18\x10 \x01(\v2\x1d.quorate.log.v1.AdapterRecordH\x00R\aadapter\x127\n" +
+	"\adevices\x18\x11 \x01(\v2\x1b.quorate.log.v1.DeviceBlockH\x00R\adevices\x12F\n" +
+	"\x0edevice_changes\x18\x12 \x01(\v2\x1d.quorate.log.v1.DeviceChangesH\x00R\rdeviceChanges\x12&\n" +
+	"\x04sink\x18\x13 \x01(\v2\x10.quorate.v1.SinkH\x00R\x04sinkB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1099,11 +1184,16 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*v1.Rollout)(nil),           // 13: quorate.v1.Rollout
 	(*v1.Serving)(nil),           // 14: quorate.v1.Serving
 	(*v1.LevelChange)(nil),       // 15: quorate.v1.LevelChange
-	(*Outcome)(nil),              // 16: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 17: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 18: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 19: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 20: quorate.v1.Instance
+	(*DevicesRecord)(nil),        // 16: quorate.log.v1.DevicesRecord
+	(*AdapterRecord)(nil),        // 17: quorate.log.v1.AdapterRecord
+	(*DeviceBlock)(nil),          // 18: quorate.log.v1.DeviceBlock
+	(*DeviceChanges)(nil),        // 19: quorate.log.v1.DeviceChanges
+	(*v1.Sink)(nil),              // 20: quorate.v1.Sink
+	(*Outcome)(nil),              // 21: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 22: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 23: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 24: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 25: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1120,20 +1210,25 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	8,  // 11: quorate.log.v1.SnapshotRecord.partitions_of_group:type_name -> quorate.log.v1.PartitionsRecord
 	9,  // 12: quorate.log.v1.SnapshotRecord.instance:type_name -> quorate.log.v1.InstanceRecord
 	2,  // 13: quorate.log.v1.SnapshotRecord.group:type_name -> quorate.log.v1.GroupRecord
-	3,  // 14: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	16, // 15: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	17, // 16: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	18, // 17: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	19, // 18: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	19, // 19: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	19, // 20: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	19, // 21: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	20, // 22: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	16, // 14: quorate.log.v1.SnapshotRecord.devices_of_group:type_name -> quorate.log.v1.DevicesRecord
+	17, // 15: quorate.log.v1.SnapshotRecord.adapter:type_name -> quorate.log.v1.AdapterRecord
+	18, // 16: quorate.log.v1.SnapshotRecord.devices:type_name -> quorate.log.v1.DeviceBlock
+	19, // 17: quorate.log.v1.SnapshotRecord.device_changes:type_name -> quorate.log.v1.DeviceChanges
+	20, // 18: quorate.log.v1.SnapshotRecord.sink:type_name -> quorate.v1.Sink
+	3,  // 19: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	21, // 20: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	22, // 21: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	23, // 22: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	24, // 23: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	24, // 24: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	24, // 25: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	24, // 26: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	25, // 27: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1141,6 +1236,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 	if File_quorate_log_v1_snapshot_proto != nil {
 		return
 	}
+	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_outcome_proto_init()
 	file_quorate_log_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
 		(*SnapshotRecord_Clock)(nil),
@@ -1157,6 +1253,11 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_PartitionsOfGroup)(nil),
 		(*SnapshotRecord_Instance)(nil),
 		(*SnapshotRecord_Group)(nil),
+		(*SnapshotRecord_DevicesOfGroup)(nil),
+		(*SnapshotRecord_Adapter)(nil),
+		(*SnapshotRecord_Devices)(nil),
+		(*SnapshotRecord_DeviceChanges)(nil),
+		(*SnapshotRecord_Sink)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

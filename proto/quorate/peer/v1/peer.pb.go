@@ -1248,6 +1248,104 @@ func (x *RenewGateResponse) GetRefusal() *v11.Refusal {
 	return nil
 }
 
+type CheckAdapterRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Adapter string                 `protobuf:"bytes,1,opt,name=adapter,proto3" json:"adapter,omitempty"`
+	// The member calls it only if its own state gives the adapter this URL, and its settings allow it.
+	HealthUrl     string `protobuf:"bytes,2,opt,name=health_url,json=healthUrl,proto3" json:"health_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckAdapterRequest) Reset() {
+	*x = CheckAdapterRequest{}
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckAdapterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckAdapterRequest) ProtoMessage() {}
+
+func (x *CheckAdapterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckAdapterRequest.ProtoReflect.Descriptor instead.
+func (*CheckAdapterRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CheckAdapterRequest) GetAdapter() string {
+	if x != nil {
+		return x.Adapter
+	}
+	return ""
+}
+
+func (x *CheckAdapterRequest) GetHealthUrl() string {
+	if x != nil {
+		return x.HealthUrl
+	}
+	return ""
+}
+
+type CheckAdapterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the check failed; empty if it passed.
+	Unreachable   string `protobuf:"bytes,1,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckAdapterResponse) Reset() {
+	*x = CheckAdapterResponse{}
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckAdapterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckAdapterResponse) ProtoMessage() {}
+
+func (x *CheckAdapterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckAdapterResponse.ProtoReflect.Descriptor instead.
+func (*CheckAdapterResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CheckAdapterResponse) GetUnreachable() string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return ""
+}
+
 var File_quorate_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quorate_peer_v1_peer_proto_rawDesc = "" +
@@ -1334,7 +1432,13 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\v2\x1c.quorate.v1.RenewGateRequestR\arequest\"\x81\x01\n" +
 	"\x11RenewGateResponse\x129\n" +
 	"\bresponse\x18\x01 \x01(\v2\x1d.quorate.v1.RenewGateResponseR\bresponse\x121\n" +
-	"\arefusal\x18\x02 \x01(\v2\x17.quorate.log.v1.RefusalR\arefusal2\x9f\x06\n" +
+	"\arefusal\x18\x02 \x01(\v2\x17.quorate.log.v1.RefusalR\arefusal\"N\n" +
+	"\x13CheckAdapterRequest\x12\x18\n" +
+	"\aadapter\x18\x01 \x01(\tR\aadapter\x12\x1d\n" +
+	"\n" +
+	"health_url\x18\x02 \x01(\tR\thealthUrl\"8\n" +
+	"\x14CheckAdapterResponse\x12 \n" +
+	"\vunreachable\x18\x01 \x01(\tR\vunreachable2\xfc\x06\n" +
 	"\vPeerService\x12F\n" +
 	"\x05Greet\x12\x1d.quorate.peer.v1.GreetRequest\x1a\x1e.quorate.peer.v1.GreetResponse\x12L\n" +
 	"\aPropose\x12\x1f.quorate.peer.v1.ProposeRequest\x1a .quorate.peer.v1.ProposeResponse\x12R\n" +
@@ -1344,7 +1448,8 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\x10ReportDivergence\x12(.quorate.peer.v1.ReportDivergenceRequest\x1a).quorate.peer.v1.ReportDivergenceResponse\x12g\n" +
 	"\x10ChangeMembership\x12(.quorate.peer.v1.ChangeMembershipRequest\x1a).quorate.peer.v1.ChangeMembershipResponse\x12[\n" +
 	"\fRenewServing\x12$.quorate.peer.v1.RenewServingRequest\x1a%.quorate.peer.v1.RenewServingResponse\x12R\n" +
-	"\tRenewGate\x12!.quorate.peer.v1.RenewGateRequest\x1a\".quorate.peer.v1.RenewGateResponseB&Z$quorate/proto/quorate/peer/v1;peerv1b\x06proto3"
+	"\tRenewGate\x12!.quorate.peer.v1.RenewGateRequest\x1a\".quorate.peer.v1.RenewGateResponse\x12[\n" +
+	"\fCheckAdapter\x12$.quorate.peer.v1.CheckAdapterRequest\x1a%.quorate.peer.v1.CheckAdapterResponseB&Z$quorate/proto/quorate/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_quorate_peer_v1_peer_proto_rawDescOnce sync.Once
@@ -1358,7 +1463,7 @@ func file_quorate_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_quorate_peer_v1_peer_proto_rawDescData
 }
 
-var file_quorate_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_quorate_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_quorate_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),                    // 0: quorate.peer.v1.Hello
 	(*GreetRequest)(nil),             // 1: quorate.peer.v1.GreetRequest
@@ -1381,36 +1486,38 @@ var file_quorate_peer_v1_peer_proto_goTypes = []any{
 	(*RenewServingResponse)(nil),     // 18: quorate.peer.v1.RenewServingResponse
 	(*RenewGateRequest)(nil),         // 19: quorate.peer.v1.RenewGateRequest
 	(*RenewGateResponse)(nil),        // 20: quorate.peer.v1.RenewGateResponse
-	nil,                              // 21: quorate.peer.v1.Hello.ConfigurationEntry
-	(v1.DataState)(0),                // 22: quorate.v1.DataState
-	(*v11.Founder)(nil),              // 23: quorate.log.v1.Founder
-	(*v11.Position)(nil),             // 24: quorate.log.v1.Position
-	(*v11.Command)(nil),              // 25: quorate.log.v1.Command
-	(*v11.Outcome)(nil),              // 26: quorate.log.v1.Outcome
-	(*v1.Member)(nil),                // 27: quorate.v1.Member
-	(*durationpb.Duration)(nil),      // 28: google.protobuf.Duration
-	(*v1.RenewGateRequest)(nil),      // 29: quorate.v1.RenewGateRequest
-	(*v1.RenewGateResponse)(nil),     // 30: quorate.v1.RenewGateResponse
-	(*v11.Refusal)(nil),              // 31: quorate.log.v1.Refusal
+	(*CheckAdapterRequest)(nil),      // 21: quorate.peer.v1.CheckAdapterRequest
+	(*CheckAdapterResponse)(nil),     // 22: quorate.peer.v1.CheckAdapterResponse
+	nil,                              // 23: quorate.peer.v1.Hello.ConfigurationEntry
+	(v1.DataState)(0),                // 24: quorate.v1.DataState
+	(*v11.Founder)(nil),              // 25: quorate.log.v1.Founder
+	(*v11.Position)(nil),             // 26: quorate.log.v1.Position
+	(*v11.Command)(nil),              // 27: quorate.log.v1.Command
+	(*v11.Outcome)(nil),              // 28: quorate.log.v1.Outcome
+	(*v1.Member)(nil),                // 29: quorate.v1.Member
+	(*durationpb.Duration)(nil),      // 30: google.protobuf.Duration
+	(*v1.RenewGateRequest)(nil),      // 31: quorate.v1.RenewGateRequest
+	(*v1.RenewGateResponse)(nil),     // 32: quorate.v1.RenewGateResponse
+	(*v11.Refusal)(nil),              // 33: quorate.log.v1.Refusal
 }
 var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
-	22, // 0: quorate.peer.v1.Hello.data_state:type_name -> quorate.v1.DataState
-	23, // 1: quorate.peer.v1.Hello.founders:type_name -> quorate.log.v1.Founder
-	24, // 2: quorate.peer.v1.Hello.position:type_name -> quorate.log.v1.Position
-	21, // 3: quorate.peer.v1.Hello.configuration:type_name -> quorate.peer.v1.Hello.ConfigurationEntry
-	24, // 4: quorate.peer.v1.Hello.your_position:type_name -> quorate.log.v1.Position
+	24, // 0: quorate.peer.v1.Hello.data_state:type_name -> quorate.v1.DataState
+	25, // 1: quorate.peer.v1.Hello.founders:type_name -> quorate.log.v1.Founder
+	26, // 2: quorate.peer.v1.Hello.position:type_name -> quorate.log.v1.Position
+	23, // 3: quorate.peer.v1.Hello.configuration:type_name -> quorate.peer.v1.Hello.ConfigurationEntry
+	26, // 4: quorate.peer.v1.Hello.your_position:type_name -> quorate.log.v1.Position
 	0,  // 5: quorate.peer.v1.GreetRequest.hello:type_name -> quorate.peer.v1.Hello
 	0,  // 6: quorate.peer.v1.GreetResponse.hello:type_name -> quorate.peer.v1.Hello
-	25, // 7: quorate.peer.v1.ProposeRequest.command:type_name -> quorate.log.v1.Command
-	26, // 8: quorate.peer.v1.ProposeResponse.outcome:type_name -> quorate.log.v1.Outcome
-	27, // 9: quorate.peer.v1.StatusResponse.member:type_name -> quorate.v1.Member
+	27, // 7: quorate.peer.v1.ProposeRequest.command:type_name -> quorate.log.v1.Command
+	28, // 8: quorate.peer.v1.ProposeResponse.outcome:type_name -> quorate.log.v1.Outcome
+	29, // 9: quorate.peer.v1.StatusResponse.member:type_name -> quorate.v1.Member
 	14, // 10: quorate.peer.v1.ChangeMembershipRequest.add_learner:type_name -> quorate.peer.v1.Learner
 	14, // 11: quorate.peer.v1.ChangeMembershipRequest.replace:type_name -> quorate.peer.v1.Learner
 	17, // 12: quorate.peer.v1.RenewServingRequest.unreachable:type_name -> quorate.peer.v1.UnreachableServer
-	28, // 13: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
-	29, // 14: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
-	30, // 15: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
-	31, // 16: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
+	30, // 13: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
+	31, // 14: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
+	32, // 15: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
+	33, // 16: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
 	1,  // 17: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
 	3,  // 18: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
 	5,  // 19: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
@@ -1420,17 +1527,19 @@ var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
 	13, // 23: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
 	16, // 24: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
 	19, // 25: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
-	2,  // 26: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
-	4,  // 27: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
-	6,  // 28: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
-	8,  // 29: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
-	10, // 30: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
-	12, // 31: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
-	15, // 32: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
-	18, // 33: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
-	20, // 34: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
-	26, // [26:35] is the sub-list for method output_type
-	17, // [17:26] is the sub-list for method input_type
+	21, // 26: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
+	2,  // 27: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
+	4,  // 28: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
+	6,  // 29: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
+	8,  // 30: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
+	10, // 31: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
+	12, // 32: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
+	15, // 33: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
+	18, // 34: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
+	20, // 35: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
+	22, // 36: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
+	27, // [27:37] is the sub-list for method output_type
+	17, // [17:27] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name
@@ -1454,7 +1563,7 @@ func file_quorate_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_peer_v1_peer_proto_rawDesc), len(file_quorate_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

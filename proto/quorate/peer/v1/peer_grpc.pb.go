@@ -28,6 +28,7 @@ const (
 	PeerService_ChangeMembership_FullMethodName = "/quorate.peer.v1.PeerService/ChangeMembership"
 	PeerService_RenewServing_FullMethodName     = "/quorate.peer.v1.PeerService/RenewServing"
 	PeerService_RenewGate_FullMethodName        = "/quorate.peer.v1.PeerService/RenewGate"
+	PeerService_CheckAdapter_FullMethodName     = "/quorate.peer.v1.PeerService/CheckAdapter"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -54,6 +55,8 @@ type PeerServiceClient interface {
 	RenewServing(ctx context.Context, in *RenewServingRequest, opts ...grpc.CallOption) (*RenewServingResponse, error)
 	// RenewGate forwards an instance's question for a gate lease to the leader (docs/partitions.md).
 	RenewGate(ctx context.Context, in *RenewGateRequest, opts ...grpc.CallOption) (*RenewGateResponse, error)
+	// CheckAdapter has a member check an adapter that the leader can't reach.
+	CheckAdapter(ctx context.Context, in *CheckAdapterRequest, opts ...grpc.CallOption) (*CheckAdapterResponse, error)
 }
 
 type peerServiceClient struct {
@@ -154,6 +157,16 @@ func (c *peerServiceClient) RenewGate(ctx context.Context, in *RenewGateRequest,
 	return out, nil
 }
 
+func (c *peerServiceClient) CheckAdapter(ctx context.Context, in *CheckAdapterRequest, opts ...grpc.CallOption) (*CheckAdapterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckAdapterResponse)
+	err := c.cc.Invoke(ctx, PeerService_CheckAdapter_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServiceServer is the server API for PeerService service.
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
@@ -178,6 +191,8 @@ type PeerServiceServer interface {
 	RenewServing(context.Context, *RenewServingRequest) (*RenewServingResponse, error)
 	// RenewGate forwards an instance's question for a gate lease to the leader (docs/partitions.md).
 	RenewGate(context.Context, *RenewGateRequest) (*RenewGateResponse, error)
+	// CheckAdapter has a member check an adapter that the leader can't reach.
+	CheckAdapter(context.Context, *CheckAdapterRequest) (*CheckAdapterResponse, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }
 
@@ -214,6 +229,9 @@ func (UnimplementedPeerServiceServer) RenewServing(context.Context, *RenewServin
 }
 func (UnimplementedPeerServiceServer) RenewGate(context.Context, *RenewGateRequest) (*RenewGateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewGate not implemented")
+}
+func (UnimplementedPeerServiceServer) CheckAdapter(context.Context, *CheckAdapterRequest) (*CheckAdapterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckAdapter not implemented")
 }
 func (UnimplementedPeerServiceServer) mustEmbedUnimplementedPeerServiceServer() {}
 func (UnimplementedPeerServiceServer) testEmbeddedByValue()                     {}
@@ -398,6 +416,24 @@ func _PeerService_RenewGate_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PeerService_CheckAdapter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckAdapterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).CheckAdapter(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_CheckAdapter_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).CheckAdapter(ctx, req.(*CheckAdapterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PeerService_ServiceDesc is the grpc.ServiceDesc for PeerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -440,6 +476,10 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewGate",
 			Handler:    _PeerService_RenewGate_Handler,
+		},
+		{
+			MethodName: "CheckAdapter",
+			Handler:    _PeerService_CheckAdapter_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
