@@ -280,7 +280,7 @@ func other(f protoreflect.FieldDescriptor, v protoreflect.Value) protoreflect.Va
 		return protoreflect.ValueOfEnum(v.Enum() + 1)
 	case protoreflect.Int32Kind:
 		return protoreflect.ValueOfInt32(int32(v.Int()) + 1)
-	case protoreflect.Int64Kind:
+	case protoreflect.Int64Kind, protoreflect.Sint64Kind:
 		return protoreflect.ValueOfInt64(v.Int() + 1)
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOfUint32(uint32(v.Uint()) + 1)

@@ -30,6 +30,7 @@ type transcript struct {
 	index   uint64
 	last    *logv1.Entry
 	draft   *quoratev1.Topology // Of the last publish, for "publish same".
+	held    *logv1.Command      // Edges that come late.
 	seen    *seen
 }
 
@@ -58,6 +59,9 @@ func (n *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	case "propose", "create", "place", "delete", "migrate", "report", "cutover", "complete", "abort", "settings", "register", "remove", "forget":
 		return n.apply(t, n.index+1, n.entry(t, d))
 	default:
+		if out, ok := n.deviceDirective(t, d); ok {
+			return out
+		}
 		return n.query(t, d)
 	}
 }

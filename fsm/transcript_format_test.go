@@ -40,6 +40,11 @@ func formatOutcome(o *logv1.Outcome) string {
 		return formatRollout(o.GetRollout())
 	case formatPartitionOutcome(o) != "":
 		return formatPartitionOutcome(o)
+	case o.GetAdapter() != nil:
+		return formatAdapter(o.GetAdapter())
+	case o.GetRegistration() != nil:
+		r := o.GetRegistration()
+		return fmt.Sprintf("registration %d, %d chunks, open %t", r.GetNumber(), r.GetChunks(), r.GetOpen())
 	case o.GetDone() != nil:
 		return "done"
 	default:
@@ -154,6 +159,8 @@ func formatEvent(e *quoratev1.Event) string {
 		return out + "serving assigned: " + formatServing(b.ServingAssigned)
 	case *quoratev1.Event_ServingReleased:
 		return out + "serving released: " + formatServing(b.ServingReleased)
+	case *quoratev1.Event_AdapterChanged:
+		return out + b.AdapterChanged.GetChange() + ": " + formatAdapter(b.AdapterChanged.GetAdapter())
 	case *quoratev1.Event_LevelChanged:
 		return out + "level: " + formatLevel(b.LevelChanged)
 	default:

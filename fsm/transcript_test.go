@@ -87,10 +87,10 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 	return names
 }
 
-// reasons reads the reasons of refusals out of the sources, without those that only the node gives, and the two that take too many records for a transcript:
-// TestPartitionsAreBounded and TestMigrationsAreBounded show them.
+// reasons reads the reasons of refusals out of the sources, without those that only the node gives, and those that take too many records for a transcript:
+// the tests whose names end in AreBounded show them.
 func reasons(t *testing.T) []string {
-	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations}
+	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations, ReasonTooManyAdapters, ReasonTooManyDevices}
 	var found []string
 	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)

@@ -61,7 +61,7 @@ http:
     - {selector: quorate.v1.DeviceService.ReportHeartbeats, post: "/v1/adapters/{adapter}/devices:reportHeartbeats", body: "*"}
     - {selector: quorate.v1.DeviceService.ReportLevels, post: "/v1/adapters/{adapter}/devices:reportLevels", body: "*"}
     - {selector: quorate.v1.DeviceService.ConfirmDevices, post: "/v1/adapters/{adapter}/devices:confirm", body: "*"}
-    - {selector: quorate.v1.DeviceService.WatchAudits, get: "/v1/adapters/{adapter}/audits"}
+    - {selector: quorate.v1.DeviceService.WatchAudits, get: "/v1/devices:watchAudits"}
     - {selector: quorate.v1.DeviceService.AnswerAudit, post: "/v1/adapters/{adapter}:answerAudit", body: "*"}
     - {selector: quorate.v1.DeviceService.PlanAbsence, post: "/v1/devices:planAbsence", body: "*"}
     - {selector: quorate.v1.DeviceService.GetDevices, get: "/v1/devices:get"}

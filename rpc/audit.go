@@ -103,6 +103,10 @@ func secret(field protoreflect.FieldDescriptor) bool {
 
 // withoutSecrets returns a message as records may hold it: a copy, if it has secrets.
 func withoutSecrets(m proto.Message) proto.Message {
+	if r, ok := m.(*quoratev1.RegisterDevicesRequest); ok {
+		// Devices have private properties.
+		return &quoratev1.RegisterDevicesRequest{RequestId: r.GetRequestId(), Adapter: r.GetAdapter(), Registration: r.GetRegistration(), TakeOver: r.GetTakeOver()}
+	}
 	if !mayHaveSecrets(m.ProtoReflect().Descriptor()) {
 		return m
 	}

@@ -277,7 +277,7 @@ func restCall(t *testing.T, client *http.Client, method, url string, body any, h
 
 // site is a development authority with a member and one person of each role.
 type site struct {
-	member, viewer, operator, administrator *pki.Credentials
+	member, viewer, operator, administrator, adapter *pki.Credentials
 }
 
 func newSite(t *testing.T) *site {
@@ -299,6 +299,7 @@ func newSite(t *testing.T) *site {
 	}
 	return &site{
 		member:        issue(pki.IssueRequest{Member: "m1", Hosts: []string{"127.0.0.1"}}),
+		adapter:       issue(pki.IssueRequest{Adapter: "a"}),
 		viewer:        issue(pki.IssueRequest{Person: "vera", Role: pki.RoleViewer}),
 		operator:      issue(pki.IssueRequest{Person: "otto", Role: pki.RoleOperator}),
 		administrator: issue(pki.IssueRequest{Person: "anna", Role: pki.RoleAdministrator}),

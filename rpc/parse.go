@@ -133,7 +133,7 @@ func mistyped(path string, field protoreflect.FieldDescriptor, value string) err
 }
 
 // queriedDeletes are the paths below which a DELETE says by its query what its path does not; it has no body.
-var queriedDeletes = []string{"/v1/partitions/", "/v1/instances/"}
+var queriedDeletes = []string{"/v1/adapters/", "/v1/partitions/", "/v1/instances/"}
 
 // refusePath refuses a path that is no text: a field that it holds could not be.
 func refusePath(r *http.Request) error {

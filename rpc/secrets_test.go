@@ -40,7 +40,7 @@ func (j *logBuffer) String() string {
 // TestSecretsAreMarked finds fields whose name says what they are, and holds to what withoutSecrets relies on.
 func TestSecretsAreMarked(t *testing.T) {
 	telling := regexp.MustCompile(`session|secret|password|token|private|key$`)
-	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|ApplyLease\.key)$`)
+	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|ApplyLease\.key|(Private)?PropertiesEntry\.key|private_properties)$`) // Private properties: TestPrivatePropertiesAreNotForViewers.
 	seen := map[protoreflect.FullName]bool{}
 	secrets := 0
 	var walk func(d protoreflect.MessageDescriptor)

@@ -260,19 +260,18 @@ func local_request_DeviceService_ConfirmDevices_0(ctx context.Context, marshaler
 	return msg, metadata, err
 }
 
+var filter_DeviceService_WatchAudits_0 = &utilities.DoubleArray{Encoding: map[string]int{}, Base: []int(nil), Check: []int(nil)}
+
 func request_DeviceService_WatchAudits_0(ctx context.Context, marshaler runtime.Marshaler, client DeviceServiceClient, req *http.Request, pathParams map[string]string) (DeviceService_WatchAuditsClient, runtime.ServerMetadata, error) {
 	var (
 		protoReq WatchAuditsRequest
 		metadata runtime.ServerMetadata
-		err      error
 	)
-	val, ok := pathParams["adapter"]
-	if !ok {
-		return nil, metadata, status.Errorf(codes.InvalidArgument, "missing parameter %s", "adapter")
+	if err := req.ParseForm(); err != nil {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "%v", err)
 	}
-	protoReq.Adapter, err = runtime.String(val)
-	if err != nil {
-		return nil, metadata, status.Errorf(codes.InvalidArgument, "type mismatch, parameter: %s, error: %v", "adapter", err)
+	if err := runtime.PopulateQueryParameters(&protoReq, req.Form, filter_DeviceService_WatchAudits_0); err != nil {
+		return nil, metadata, status.Errorf(codes.InvalidArgument, "%v", err)
 	}
 	if req.Body != nil {
 		_, _ = io.Copy(io.Discard, req.Body)
@@ -788,7 +787,7 @@ func RegisterDeviceServiceHandlerClient(ctx context.Context, mux *runtime.ServeM
 		ctx, cancel := context.WithCancel(req.Context())
 		defer cancel()
 		inboundMarshaler, outboundMarshaler := runtime.MarshalerForRequest(mux, req)
-		annotatedContext, err := runtime.AnnotateContext(ctx, mux, req, "/quorate.v1.DeviceService/WatchAudits", runtime.WithHTTPPathPattern("/v1/adapters/{adapter}/audits"))
+		annotatedContext, err := runtime.AnnotateContext(ctx, mux, req, "/quorate.v1.DeviceService/WatchAudits", runtime.WithHTTPPathPattern("/v1/devices:watchAudits"))
 		if err != nil {
 			runtime.HTTPError(ctx, mux, outboundMarshaler, w, req, err)
 			return
@@ -895,7 +894,7 @@ var (
 	pattern_DeviceService_ReportHeartbeats_0 = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2, 2, 3}, []string{"v1", "adapters", "adapter", "devices"}, "reportHeartbeats"))
 	pattern_DeviceService_ReportLevels_0     = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2, 2, 3}, []string{"v1", "adapters", "adapter", "devices"}, "reportLevels"))
 	pattern_DeviceService_ConfirmDevices_0   = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2, 2, 3}, []string{"v1", "adapters", "adapter", "devices"}, "confirm"))
-	pattern_DeviceService_WatchAudits_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2, 2, 3}, []string{"v1", "adapters", "adapter", "audits"}, ""))
+	pattern_DeviceService_WatchAudits_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "devices"}, "watchAudits"))
 	pattern_DeviceService_AnswerAudit_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1, 1, 0, 4, 1, 5, 2}, []string{"v1", "adapters", "adapter"}, "answerAudit"))
 	pattern_DeviceService_PlanAbsence_0      = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "devices"}, "planAbsence"))
 	pattern_DeviceService_GetDevices_0       = runtime.MustPattern(runtime.NewPattern(1, []int{2, 0, 2, 1}, []string{"v1", "devices"}, "get"))
