@@ -64,7 +64,7 @@ type call struct {
 
 func newGroup() *group {
 	return &group{
-		overview: demo(), answers: make(map[string]proto.Message), failures: make(map[string]error), changed: make(chan struct{}), fns: make(map[*func()]bool),
+		overview: demo(), answers: deviceAnswers(), failures: make(map[string]error), changed: make(chan struct{}), fns: make(map[*func()]bool),
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 
 // sections are what the page is made of, in the order of its navigation. Who adds one writes its
 // file and its template, and a line here.
-var sections = []section{overviewSection, redundancySection, partitionSection, memberSection, timelineSection}
+var sections = []section{overviewSection, redundancySection, partitionSection, deviceSection, memberSection, timelineSection}
 
 // section is one entry of the navigation.
 type section struct {
@@ -50,9 +50,9 @@ type arguments map[string]string
 // maxArgument is the longest argument, in bytes: of the servers of a migration, eight ids.
 const maxArgument = 8 * 65
 
-// isLine tells whether text is one line of modest length. Bytes that are no text decode as U+FFFD.
+// isLine tells whether text is one line of modest length.
 func isLine(text string) bool {
-	return len(text) <= maxArgument && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c == 0x7f || c == utf8.RuneError })
+	return len(text) <= maxArgument && utf8.ValidString(text) && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c == 0x7f })
 }
 
 // argumentsOf reads those parameters from the path, and then from the values. The error names the

@@ -28,7 +28,7 @@ const timelineRows = 100
 
 // resourceOfKind says which resource a kind of event belongs to, where it isn't the first word of
 // its name.
-var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition"}
+var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition", "devices_removed": "device"}
 
 // eventKinds are all kinds of events in the order of the protocol, each with its resource: a kind
 // that is new there is known here.
@@ -206,6 +206,10 @@ func newEventView(e *quoratev1.Event) eventView {
 		change := newLevelChange(body.LevelChanged)
 		v.Set, v.Server, v.Change, v.Tone, v.Text = change.GetSet(), change.GetServer(), &change, change.To.Tone, change.GetRole()
 		v.Notes = change.GetReasons()
+	case *quoratev1.Event_AdapterChanged:
+		v.tellAdapter(body.AdapterChanged)
+	case *quoratev1.Event_DevicesRemoved:
+		v.tellDevicesRemoved(body.DevicesRemoved)
 	default:
 		v.tellPartitions(e)
 	}
