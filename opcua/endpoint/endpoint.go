@@ -3,8 +3,8 @@
 //
 // An [Endpoint] puts a table of live nodes in front of the standard's namespace 0: ServiceLevel, ServerStatus and
 // ServerRedundancy with the values of docs/opcua.md (redundancy.go, status.go, capabilities.go). A namespace of its own,
-// urn:quorate:state, shows the replicated state (state.go, and one file per resource: topology.go, rollout.go, partition.go); its NodeIds and
-// browse paths are the same on all members. Partitions, of which there may be two million, are not in the table: their nodes are made
+// urn:quorate:state, shows the replicated state (state.go, and one file per resource: topology.go, rollout.go, partition.go, device.go); its NodeIds and
+// browse paths are the same on all members. Partitions and devices, of which there may be millions, are not in the table: their nodes are made
 // of the state when somebody asks for them. Values are computed when they are read, from the group's state and from
 // the redundancy manager, through the small interfaces [Group] and [Redundancy]; those of one Read are of one state. What changed is pushed: the manager
 // tells of levels, the group of everything else, and a new topology changes the nodes without a restart. The Server object tells of levels,
@@ -153,6 +153,7 @@ type Endpoint struct {
 	server *server.Server
 
 	partitions *space.Collection
+	devices    *space.Collection
 	counted    time.Duration // cluster time when the running barriers were pushed last; follow's own
 
 	ending  atomic.Pointer[ending] // nil while it runs
@@ -235,6 +236,7 @@ func New(cfg Config) (*Endpoint, error) {
 	e.keepDoor()
 	e.running.Go(func() { e.follow(ctx) })
 	e.running.Go(func() { e.followPartitions(ctx, events) })
+	e.running.Go(func() { e.followDevices(ctx) })
 	return e, nil
 }
 
@@ -247,7 +249,10 @@ func (e *Endpoint) makeSpace() error {
 	if e.partitions, err = e.partitionCollection(); err != nil {
 		return err
 	}
-	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, standard); err != nil {
+	if e.devices, err = e.deviceCollection(); err != nil {
+		return err
+	}
+	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, e.devices, standard); err != nil {
 		return err
 	}
 	if err := e.table.Edit(func(edit *space.Edit) error {

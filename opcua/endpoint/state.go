@@ -25,6 +25,7 @@ func (e *Endpoint) stateNodes(b *builder) {
 	b.object(quorateKey, space.Organizes, serversKey, "Servers", id.FolderType)
 	e.topologyNodes(b)
 	e.partitionNodes(b)
+	b.object(quorateKey, space.Organizes, devicesKey, "Devices", id.FolderType)
 }
 
 // stateFor is the replicated state that a value shows: one for all values of a request, so that what belongs together is read together.

@@ -38,10 +38,20 @@ func (s *Space) Subscribe(k Key, fn func()) (cancel func()) {
 		sh.nodes[k] = w
 	}
 	w.fns[id], w.list = struct{}{}, nil
-	s.waiting(k).Add(1)
+	s.count(k, 1)
 	return func() {
 		if sh.cancel(k, id) {
-			s.waiting(k).Add(-1)
+			s.count(k, -1)
+		}
+	}
+}
+
+// count counts subscriptions in or out, for the key's namespace and for the collection that owns it.
+func (s *Space) count(k Key, n int64) {
+	s.waiting(k).Add(n)
+	for _, source := range s.sources {
+		if c, ok := source.(*Collection); ok && c.Owns(k) {
+			c.subscribed.Add(n)
 		}
 	}
 }

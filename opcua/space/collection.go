@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/gopcua/opcua/ua"
 )
@@ -14,9 +15,11 @@ import (
 // Member is the kind of all members of a Collection: objects of one type, with the same variables.
 type Member struct {
 	// Namespace and Prefix begin the NodeIds of members: that of member "a" is the string Prefix+"a", and that of its variable "V" is Prefix+"a/V".
-	// Ids are not empty and have no '/'. BrowseNames are ids and the names of variables, in the namespace.
+	// Ids are not empty, and have no '/' unless Escaped. BrowseNames are ids and the names of variables, in the namespace.
 	Namespace uint16
 	Prefix    string
+	// Escaped lets ids be any text: NodeIds have %2F for '/' and %25 for '%'. BrowseNames are the ids as they are.
+	Escaped bool
 	// Type is the type of the objects.
 	Type      Key
 	Variables []MemberVariable
@@ -48,6 +51,8 @@ type Listing struct {
 type Collection struct {
 	member   Member
 	listings []Listing
+	// subscribed counts the subscriptions to its nodes.
+	subscribed atomic.Int64
 }
 
 var (
@@ -84,14 +89,30 @@ func NewCollection(m Member, listings ...Listing) (*Collection, error) {
 	return &Collection{member: m, listings: slices.Clone(listings)}, nil
 }
 
+var (
+	idEscaper   = strings.NewReplacer("%", "%25", "/", "%2F")
+	idUnescaper = strings.NewReplacer("%25", "%", "%2F", "/")
+)
+
+// escape returns an id as NodeIds have it.
+func (c *Collection) escape(id string) string {
+	if !c.member.Escaped {
+		return id
+	}
+	return idEscaper.Replace(id)
+}
+
+// Watched reports whether anybody has subscribed to a node of the collection.
+func (c *Collection) Watched() bool { return c.subscribed.Load() > 0 }
+
 // Key returns the key of a member.
 func (c *Collection) Key(id string) Key {
-	return StringKey(c.member.Namespace, c.member.Prefix+id)
+	return StringKey(c.member.Namespace, c.member.Prefix+c.escape(id))
 }
 
 // VariableKey returns the key of a variable of a member.
 func (c *Collection) VariableKey(id, name string) Key {
-	return StringKey(c.member.Namespace, c.member.Prefix+id+"/"+name)
+	return StringKey(c.member.Namespace, c.member.Prefix+c.escape(id)+"/"+name)
 }
 
 // Changed is Space.Changed of a member, which came, went or changed, and of its variables. Members change by the thousand in a second, and mostly nobody
@@ -129,6 +150,12 @@ func (c *Collection) parse(k Key) (id string, v *MemberVariable, ok bool) {
 		return "", nil, false
 	}
 	id, name, isVariable := strings.Cut(rest, "/")
+	if c.member.Escaped && strings.Contains(id, "%") {
+		written := id
+		if id = idUnescaper.Replace(written); c.escape(id) != written {
+			return "", nil, false // A node has one NodeId, under which its changes are told.
+		}
+	}
 	if id == "" || !isVariable {
 		return id, nil, id != ""
 	}
