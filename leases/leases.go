@@ -50,7 +50,8 @@ func stateOf(s source) *fsm.State {
 	return state
 }
 
-// Open is node.Open with the duty to grant leases. It sets cfg.Peers and cfg.ProposeGated.
+// Open is node.Open with the duty to grant leases. It sets cfg.ProposeGated. Calls of other
+// members that are not about leases go on to cfg.Peers.
 func Open(cfg node.Config) (*Node, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = node.NewSystemClock()
@@ -60,7 +61,10 @@ func Open(cfg node.Config) (*Node, error) {
 		return nil, err
 	}
 	cfg.Duties = append(slices.Clip(cfg.Duties), n.beginTerm)
-	cfg.Peers, cfg.ProposeGated = peers{n: n}, n.proposeGated
+	if cfg.Peers == nil {
+		cfg.Peers = peerv1.UnimplementedPeerServiceServer{}
+	}
+	cfg.Peers, cfg.ProposeGated = peers{PeerServiceServer: cfg.Peers, n: n}, n.proposeGated
 	var err error
 	if n.Node, err = node.Open(cfg); err != nil {
 		return nil, err
@@ -85,7 +89,7 @@ func (n *Node) leading() *term {
 
 // peers answers the renewals that other members forward.
 type peers struct {
-	peerv1.UnimplementedPeerServiceServer
+	peerv1.PeerServiceServer
 	n *Node
 }
 

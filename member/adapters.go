@@ -1,11 +1,49 @@
 package member
 
-import "quorate/node"
+import (
+	"time"
 
-type adapterSettings struct{}
+	"quorate/devices"
+	"quorate/node"
+)
 
-func defaultAdapterSettings() adapterSettings { return adapterSettings{} }
+// The range of adapters.checkInterval.
+const (
+	minAdapterCheckInterval = 100 * time.Millisecond
+	maxAdapterCheckInterval = time.Hour
+)
 
-func (s *Settings) checkAdapters(*findings) {}
+type adapterSettings struct {
+	CheckInterval time.Duration `koanf:"checkInterval"`
+	AllowedURLs   []string      `koanf:"allowedUrls"`
+}
 
-func (p *parts) addAdapterChecks(*node.Config) error { return nil }
+func defaultAdapterSettings() adapterSettings {
+	return adapterSettings{CheckInterval: devices.DefaultInterval}
+}
+
+func (s *Settings) checkAdapters(f *findings) {
+	between(f, "adapters.checkInterval", s.Adapters.CheckInterval, minAdapterCheckInterval, maxAdapterCheckInterval)
+	if _, err := s.allowedURLs(); err != nil {
+		f.add("adapters.allowedUrls", "%v", err)
+	}
+}
+
+func (s *Settings) allowedURLs() (*devices.Allowed, error) {
+	if s.Dev && len(s.Adapters.AllowedURLs) == 0 {
+		return devices.Allow("localhost", "127.0.0.0/8", "::1")
+	}
+	return devices.Allow(s.Adapters.AllowedURLs...)
+}
+
+// addAdapterChecks has the member check adapters while it leads, and for the leader otherwise.
+func (p *parts) addAdapterChecks(cfg *node.Config) (err error) {
+	if p.allowed, err = p.settings.allowedURLs(); err != nil {
+		return err
+	}
+	p.checker = devices.NewChecker(devices.Config{
+		Allowed: p.allowed, Interval: p.settings.Adapters.CheckInterval, Wall: cfg.Clock.Wall, Logger: p.logger,
+	})
+	p.checker.Install(cfg)
+	return nil
+}

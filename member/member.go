@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/admin"
+	"quorate/devices"
 	"quorate/leases"
 	"quorate/node"
 	"quorate/opcua/endpoint"
@@ -79,6 +80,9 @@ type parts struct {
 	grpc, http, opcua net.Listener
 	raft              *node.NetTransport
 	undo              []func() error
+	// checker checks adapters at the URLs that allowed lets it call.
+	checker *devices.Checker
+	allowed *devices.Allowed
 }
 
 func (p *parts) close() error {
@@ -138,7 +142,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
-		Now: memberClock(s.Clock.WallOffsetFile).Wall,
+		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check,
 	})
 	if err != nil {
 		return nil, err
@@ -261,6 +265,7 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 	if err != nil {
 		return nil, err
 	}
+	p.checker.Attach(opened.Node)
 	p.undo = append(p.undo, func() error { return opened.Shutdown(context.Background()) })
 	return opened, nil
 }

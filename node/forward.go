@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	peerv1 "quorate/proto/quorate/peer/v1"
@@ -28,10 +29,29 @@ func (n *Node) AskLeader(ctx context.Context, op string, here func(context.Conte
 // AnswerMember answers a call of the peer service (Config.Peers), unless its caller is no member of
 // the group. The error is the gRPC status from which AskLeader makes that of answer again.
 func (l *Leadership) AnswerMember(ctx context.Context, op string, answer func(Caller) error) error {
-	if err := (peers{n: l.n}).fromMember(ctx, op); err != nil {
+	return l.n.AnswerMember(ctx, op, answer)
+}
+
+// AnswerMember is Leadership.AnswerMember for a call that any member answers, leader or not.
+func (n *Node) AnswerMember(ctx context.Context, op string, answer func(Caller) error) error {
+	if err := (peers{n: n}).fromMember(ctx, op); err != nil {
 		return err
 	}
 	return toPeer(answer(callerOf(ctx)))
+}
+
+// AskOthers calls ask for all other members at the same time, and returns when all calls have.
+func (l *Leadership) AskOthers(ask func(peerv1.PeerServiceClient)) {
+	var asked sync.WaitGroup
+	for _, s := range l.n.servers() {
+		if string(s.ID) == l.n.cfg.ID {
+			continue
+		}
+		if peer, err := l.n.peer(string(s.ID), string(s.Address)); err == nil {
+			asked.Go(func() { ask(peer) })
+		}
+	}
+	asked.Wait()
 }
 
 // NotLeading is the answer to a call of the peer service that only a leader can answer.

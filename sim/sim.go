@@ -38,6 +38,8 @@ type World struct {
 	// DiskDelay says how long each write of log entries takes on a member's disk; nil means no time. It is asked from many goroutines, and set before the
 	// first Start.
 	DiskDelay func(id string) time.Duration
+	// Extend adds duties to a member that is about to start. What it returns gets the open member.
+	Extend func(*node.Config) (opened func(*node.Node))
 
 	mu      sync.Mutex
 	members map[string]*member
@@ -99,10 +101,15 @@ func (w *World) Start(id string, clock *Clock) error {
 	if slices.ContainsFunc(w.first, func(b node.BootstrapMember) bool { return b.ID == id }) {
 		cfg.Bootstrap = w.first
 	}
+	opened := func(*node.Node) {}
+	if w.Extend != nil {
+		opened = w.Extend(&cfg)
+	}
 	n, err := leases.Open(cfg)
 	if err != nil {
 		return err
 	}
+	opened(n.Node)
 	m.node = n
 	return nil
 }
