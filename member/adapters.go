@@ -3,8 +3,12 @@ package member
 import (
 	"time"
 
+	"google.golang.org/grpc"
+
 	"quorate/devices"
+	"quorate/ncmp"
 	"quorate/node"
+	"quorate/pki"
 )
 
 // The range of adapters.checkInterval.
@@ -16,6 +20,7 @@ const (
 type adapterSettings struct {
 	CheckInterval time.Duration `koanf:"checkInterval"`
 	AllowedURLs   []string      `koanf:"allowedUrls"`
+	NCMP          bool          `koanf:"ncmp"`
 }
 
 func defaultAdapterSettings() adapterSettings {
@@ -46,4 +51,14 @@ func (p *parts) addAdapterChecks(cfg *node.Config) (err error) {
 	})
 	p.checker.Install(cfg)
 	return nil
+}
+
+// ncmpRoutes are NCMP's REST paths, where they are switched on.
+func (p *parts) ncmpRoutes(m *Member) map[string]ncmp.Handler {
+	if !p.settings.Adapters.NCMP {
+		return nil
+	}
+	return ncmp.Routes(func(who pki.Identity, address string) (grpc.ClientConnInterface, error) {
+		return m.rpc.InProcess(who, address)
+	})
 }

@@ -101,7 +101,10 @@ func (s *Server) openGateway() error {
 	}
 	if s.config.Page != nil {
 		mux.Handle("GET /{$}", http.RedirectHandler(PagePath, http.StatusSeeOther))
-		mux.Handle(PagePath, s.page(rest))
+		mux.Handle(PagePath, s.identified(rest, s.config.Page.ServePage))
+	}
+	for pattern, serve := range s.config.Routes {
+		mux.Handle(pattern, http.MaxBytesHandler(s.identified(rest, serve), limits.MaxBodyBytes))
 	}
 	mux.Handle("/", s.rest(rest))
 	s.http = &http.Server{
@@ -211,15 +214,16 @@ func (s *Server) rest(gateway *runtime.ServeMux) http.Handler {
 	})
 }
 
-// page finds out who asks for the web page. What the page does for them goes through the services, and is judged there.
-func (s *Server) page(gateway *runtime.ServeMux) http.Handler {
+// identified finds out who asks for the web page or a route. What serve does for them goes through
+// the services, and is judged there.
+func (s *Server) identified(gateway *runtime.ServeMux, serve func(http.ResponseWriter, *http.Request, pki.Identity)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, err := restCaller(r.TLS, s.config.Credentials != nil, r.RemoteAddr, s.config.Now())
 		if err != nil {
 			refuseREST(gateway, w, r, err)
 			return
 		}
-		s.config.Page.ServePage(w, r, pki.Identity{Name: who.name, Role: who.role, Member: who.member})
+		serve(w, r, pki.Identity{Name: who.name, Role: who.role, Member: who.member, Adapter: who.adapter})
 	})
 }
 

@@ -96,6 +96,9 @@ type Config struct {
 	Metrics *telemetry.Metrics
 	// Page is the web page. Nil means that there is none.
 	Page Page
+	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is
+	// told who calls, gets a bounded body, and goes to the group by InProcess.
+	Routes map[string]func(w http.ResponseWriter, r *http.Request, who pki.Identity)
 	// AllowAdapterURL says why members may not call a health or audit URL of an adapter. Nil allows all.
 	AllowAdapterURL func(url string) error
 	// Version goes into the OpenAPI document.
