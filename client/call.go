@@ -39,6 +39,8 @@ const (
 	once
 	// renewal is the question for a gate lease: it is sent to the leader, which keeps it for a while, and again where that fails.
 	renewal
+	// report is a change without request id that says how things are, so that it may be sent again.
+	report
 )
 
 func (k kind) toLeader() bool { return k != read }
@@ -48,6 +50,9 @@ func kindOf(method string, request any) kind {
 	switch method {
 	case quoratev1.GateService_RenewGate_FullMethodName:
 		return renewal
+	case quoratev1.DeviceService_ReportHeartbeats_FullMethodName, quoratev1.DeviceService_ReportLevels_FullMethodName,
+		quoratev1.DeviceService_ConfirmDevices_FullMethodName, quoratev1.DeviceService_AnswerAudit_FullMethodName:
+		return report
 	case quoratev1.TopologyService_PlanTopology_FullMethodName, healthpb.Health_Check_FullMethodName, healthpb.Health_List_FullMethodName:
 		return read
 	}
@@ -234,9 +239,9 @@ func (a *attempts) judge(ctx context.Context, e *endpoint, err error) error {
 	if v != busy && !hurried {
 		a.client.failed(e)
 	}
-	if v == ambiguous && (a.kind == change || a.kind == once) {
+	if v == ambiguous && (a.kind == change || a.kind == once || a.kind == report) {
 		a.unknown = true
-		if a.kind == once || a.requestID == "" {
+		if a.kind == once || a.kind == change && a.requestID == "" {
 			return failure
 		}
 	}

@@ -36,6 +36,7 @@ func getPartition(ctx context.Context, c *Client) error {
 func TestEveryMethodHasItsKind(t *testing.T) {
 	special := map[string]kind{
 		"TransferLeadership": once, "AddLearner": once, "InitGroup": once, "ReplaceMember": once, "PromoteMember": once, "RemoveMember": once, "RenewGate": renewal, "PlanTopology": read,
+		"ReportHeartbeats": report, "ReportLevels": report, "ConfirmDevices": report, "AnswerAudit": report,
 	}
 	seen := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("quorate.v1", func(file protoreflect.FileDescriptor) bool {
@@ -83,6 +84,8 @@ func TestReasonsAreThoseOfTheGroup(t *testing.T) {
 		ReasonNotCutover: fsm.ReasonNotCutover, ReasonSamePlacement: fsm.ReasonSamePlacement, ReasonStaleEpoch: fsm.ReasonStaleEpoch,
 		ReasonBarrierPending: fsm.ReasonBarrierPending, ReasonVerificationRequired: fsm.ReasonVerificationRequired,
 		ReasonNotYetSupported: fsm.ReasonNotYetSupported, ReasonUnknownInstance: fsm.ReasonUnknownInstance, ReasonUnknownMember: fsm.ReasonUnknownMember, ReasonStaleSession: fsm.ReasonStaleSession, ReasonInstanceTaken: fsm.ReasonInstanceTaken,
+		ReasonUnknownAdapter: fsm.ReasonUnknownAdapter, ReasonUnknownDevice: fsm.ReasonUnknownDevice, ReasonDeviceTaken: fsm.ReasonDeviceTaken,
+		ReasonStaleRegistration: fsm.ReasonStaleRegistration, ReasonStaleAudit: fsm.ReasonStaleAudit,
 	} {
 		if ours != theirs {
 			t.Errorf("%s is %s in the group", ours, theirs)

@@ -44,6 +44,12 @@ const (
 	ReasonUnknownInstance = "UNKNOWN_INSTANCE"
 	ReasonStaleSession    = "STALE_SESSION"
 	ReasonInstanceTaken   = "INSTANCE_TAKEN"
+
+	ReasonUnknownAdapter    = "UNKNOWN_ADAPTER"
+	ReasonUnknownDevice     = "UNKNOWN_DEVICE"
+	ReasonDeviceTaken       = "DEVICE_TAKEN"       // details: adapter
+	ReasonStaleRegistration = "STALE_REGISTRATION" // details: number, chunks
+	ReasonStaleAudit        = "STALE_AUDIT"        // details: audit
 )
 
 // errClientClosed means that the client was closed.
