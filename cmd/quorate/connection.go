@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorate/pki"
+	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
 )
 
@@ -129,7 +130,7 @@ func (c *connection) Invoke(ctx context.Context, method string, request, reply a
 			return failure
 		case ambiguous:
 			failure.unknown = failure.unknown || changes
-			mayRepeat = !changes || failure.repeat != ""
+			mayRepeat = !changes || failure.repeat != "" || isReport(request)
 		case notDone:
 		}
 		at = (at + 1) % len(c.members)
@@ -263,6 +264,15 @@ func asksToRetry(st *status.Status) bool {
 		if _, ok := detail.(*errdetails.RetryInfo); ok {
 			return true
 		}
+	}
+	return false
+}
+
+// isReport tells whether a change says how things are, so that it may be sent twice without an id.
+func isReport(request any) bool {
+	switch request.(type) {
+	case *quoratev1.ReportHeartbeatsRequest, *quoratev1.ReportLevelsRequest, *quoratev1.ConfirmDevicesRequest, *quoratev1.AnswerAuditRequest:
+		return true
 	}
 	return false
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -81,9 +82,15 @@ func (w *partitionWatch) run(ctx context.Context, group *connection) error {
 		}
 		w.from = answer.GetHeader().GetRevision() + 1
 	}
+	return w.o.keepWatching(ctx, &w.from, func() (bool, error) { return w.stream(ctx, group) }, w.explain)
+}
+
+// keepWatching opens one stream after another, each of which moves from on, until the watch ends.
+// Explain words an error that no other member would mend.
+func (o *options) keepWatching(ctx context.Context, from *uint64, stream func() (heard bool, err error), explain func(error) error) error {
 	lost := time.Time{}
 	for pause := firstPause; ; {
-		heard, err := w.stream(ctx, group)
+		heard, err := stream()
 		switch {
 		case errors.Is(err, errEnough) || ctx.Err() != nil:
 			return nil // That is how a watch ends.
@@ -91,13 +98,13 @@ func (w *partitionWatch) run(ctx context.Context, group *connection) error {
 			lost, pause = time.Time{}, firstPause
 		}
 		if !mayResume(err) {
-			return w.explain(err)
+			return explain(err)
 		}
 		if lost.IsZero() {
 			lost = time.Now()
-			w.o.say("the watch is lost, and goes on at revision %d as soon as a member answers: %s", w.from, status.Convert(err).Message())
+			o.say("the watch is lost, and goes on at revision %d as soon as a member answers: %s", *from, status.Convert(err).Message())
 		}
-		if time.Since(lost) > w.o.timeout {
+		if time.Since(lost) > o.timeout {
 			return err
 		}
 		if !sleep(ctx, pause) {
@@ -140,7 +147,7 @@ func mayResume(err error) bool {
 		return true // No member could be reached.
 	}
 	switch status.Code(err) {
-	case codes.OutOfRange, codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented:
+	case codes.NotFound, codes.OutOfRange, codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented:
 		return false
 	default:
 		return true
@@ -176,15 +183,7 @@ func (w *partitionWatch) print(event *quoratev1.Event) error {
 
 func (w *partitionWatch) printLine(event *quoratev1.Event) error {
 	if w.o.output != outputTable {
-		raw, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(event)
-		if err != nil {
-			return fmt.Errorf("print an event: %w", err)
-		}
-		var compact bytes.Buffer
-		if err := json.Compact(&compact, raw); err != nil {
-			return fmt.Errorf("print an event: %w", err)
-		}
-		return w.o.showLine(text("an event"), json.RawMessage(compact.Bytes()))
+		return w.o.showEvent(event)
 	}
 	at := "-" // The group's own changes have no wall time.
 	if t := event.GetWallTime(); t != nil {
@@ -196,6 +195,19 @@ func (w *partitionWatch) printLine(event *quoratev1.Event) error {
 			event.GetActor().GetName(), created.GetNote())...), nil)
 	}
 	return w.o.showLine(append(row, changeCells(event.GetPartitionChanged(), event.GetActor().GetName())...), nil)
+}
+
+// showEvent prints one message of a watch as JSON or YAML.
+func (o *options) showEvent(event proto.Message) error {
+	raw, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(event)
+	if err != nil {
+		return fmt.Errorf("print an event: %w", err)
+	}
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, raw); err != nil {
+		return fmt.Errorf("print an event: %w", err)
+	}
+	return o.showLine(text("an event"), json.RawMessage(compact.Bytes()))
 }
 
 // changeCells say what became of one partition.

@@ -57,10 +57,11 @@ func newPKIIssue(o *options, dir *string) *cobra.Command {
 	var applicationOnly bool
 	request := pki.IssueRequest{}
 	cmd := &cobra.Command{
-		Use:   "issue (--member ID --host HOST… | --person NAME --role ROLE)",
-		Short: "Issue the certificates of a member, for TLS and as an OPC UA application, or that of a person",
+		Use:   "issue (--member ID --host HOST… | --person NAME --role ROLE | --adapter NAME)",
+		Short: "Issue the certificates of a member, for TLS and as an OPC UA application, or that of a person or an adapter",
 		Example: `  quorate pki issue --member m1 --host 10.0.0.1 --host m1.plant.example
-  quorate pki issue --person ada --role operator`,
+  quorate pki issue --person ada --role operator
+  quorate pki issue --adapter north`,
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
@@ -69,6 +70,7 @@ func newPKIIssue(o *options, dir *string) *cobra.Command {
 	flags.StringVar(&applicationURI, "application-uri", "", "`URI` of the member as an OPC UA application (default: urn:quorate:SITE:ID)")
 	flags.BoolVar(&applicationOnly, "application-only", false, "only the OPC UA application certificate, for a member that has the other one")
 	flags.StringVar(&request.Person, "person", "", "`NAME` of a person")
+	flags.StringVar(&request.Adapter, "adapter", "", "`NAME` of an adapter, which may change its own devices only")
 	flags.StringVar(&role, "role", "", "what the person may do: viewer, operator or administrator")
 	flags.DurationVar(&request.Validity, "validity", pki.DefaultValidity, "how long it lasts")
 	must(cmd.RegisterFlagCompletionFunc("role",
@@ -173,6 +175,8 @@ func describeCertificate(l pki.Listed) certificate {
 		c.Kind = "application"
 	case l.Identity.Member:
 		c.Kind = "member"
+	case l.Identity.Adapter:
+		c.Kind = "adapter"
 	default:
 		c.Kind, c.Role = "person", l.Identity.Role.String()
 	}

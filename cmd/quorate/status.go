@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
@@ -59,6 +61,8 @@ says so, and ends with exit code 3.`,
 type overview struct {
 	*quoratev1.GetOverviewResponse
 	partitions partitionOverview
+	// adapters is nil where the member is too old to know of any.
+	adapters *quoratev1.ListAdaptersResponse
 }
 
 // lookAround asks for everything. What it asks for after the first answer is of the same moment or a later one.
@@ -68,7 +72,13 @@ func lookAround(ctx context.Context, group *connection, read *quoratev1.ReadOpti
 	}
 	// This need not be confirmed by a majority once more.
 	read = &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_LOCAL, MinRevision: s.GetHeader().GetRevision()}
-	s.partitions, err = lookAtPartitions(ctx, group, read)
+	if s.partitions, err = lookAtPartitions(ctx, group, read); err != nil {
+		return s, err
+	}
+	s.adapters, err = quoratev1.NewAdapterServiceClient(group).ListAdapters(ctx, &quoratev1.ListAdaptersRequest{Read: read})
+	if remote := (*remoteError)(nil); errors.As(err, &remote) && status.Code(remote.err) == codes.Unimplemented {
+		return s, nil
+	}
 	return s, err
 }
 
@@ -86,6 +96,7 @@ func (s overview) MarshalJSON() ([]byte, error) {
 		"placements":  s.partitions.placements,
 		"migrations":  s.partitions.migrations,
 		"instances":   s.partitions.instances,
+		"adapters":    cmp.Or(s.adapters, &quoratev1.ListAdaptersResponse{}),
 	} {
 		raw, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(answer)
 		if err != nil {
@@ -110,6 +121,7 @@ func (s overview) print(p *printer) {
 		}
 	}
 	s.partitions.print(p)
+	printDeviceStatus(p, s.adapters)
 }
 
 // printGroup prints the members as a group: who leads, who is missing.
