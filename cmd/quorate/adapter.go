@@ -13,7 +13,8 @@ import (
 
 func newAdapter(o *options) *cobra.Command {
 	cmd := &cobra.Command{Use: "adapter", Short: "Adapters: the programs that manage devices and report on them", Args: cobra.ArbitraryArgs, RunE: noVerb}
-	cmd.AddCommand(newAdapterAdd(o), newAdapterSet(o), newAdapterList(o), newAdapterGet(o), newAdapterRemove(o), newAdapterAudit(o))
+	cmd.AddCommand(newAdapterAdd(o), newAdapterSet(o), newAdapterList(o), newAdapterGet(o), newAdapterRemove(o), newAdapterAudit(o),
+		newAdapterSimulate(o))
 	for _, absence := range newAbsences(o, "NAME", "an adapter", func(r *quoratev1.PlanAbsenceRequest, names []string) { r.Adapter = names[0] }) {
 		absence.Args, absence.ValidArgsFunction = cobra.ExactArgs(1), o.completeAdapter
 		cmd.AddCommand(absence)

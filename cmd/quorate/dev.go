@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -40,7 +41,7 @@ func newDev(o *options) *cobra.Command {
 		Use:   "dev",
 		Short: "Run a whole group on loopback, with a demo topology",
 		Long: `Dev runs a group on loopback, publishes a demo topology, creates demo partitions and prints every address and what to try next. Plain text and
-anonymous callers are allowed, so it is for trying and testing only.
+anonymous callers are allowed, so it is for trying and testing only. Unless --json is given, it also simulates 200 devices behind two adapters.
 
 The members run in this process or, with --processes, each in one of its own, which may be killed and brought back.
 Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops all; a second one does so at once.`,
@@ -119,6 +120,13 @@ func runDev(ctx context.Context, o *options, f *devFlags) (err error) {
 		return err
 	}
 	group.settled()
+	if f.demo && !f.json {
+		stop, err := simulateDemoDevices(ctx, plan, notices)
+		defer stop()
+		if err != nil && ctx.Err() == nil {
+			return fmt.Errorf("register the devices of the demo: %w", err)
+		}
+	}
 	if err := announce(o.std.out, plan, f); err != nil {
 		return err
 	}
@@ -169,7 +177,7 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 		step{"export QUORATE_ADDR=" + plan.endpoints(","), "where the commands below find the group"},
 		step{quorate + " member list", "who leads, and what each server advertises"})
 	if f.demo {
-		steps = append(append(steps, demoSteps(quorate, plan, f)...), partitionSteps(quorate)...)
+		steps = slices.Concat(steps, demoSteps(quorate, plan, f), partitionSteps(quorate), deviceSteps(quorate))
 	}
 	printSteps(p, steps)
 	p.line("")

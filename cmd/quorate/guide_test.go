@@ -51,6 +51,11 @@ func TestGuideWorksAsTyped(t *testing.T) {
 		"partition list":    `(?m)^tank-12 +active +hall-c `,
 		"partition migrate": `(?m)^partition tank-1 is at hall-b, epoch 4, after `,
 		"partition drain":   `(?m)^tank-9 +active +hall-c +hall-b +1 +5s +nothing$`,
+		"adapter list":      `(?m)^demo-north +available .*\ndemo-south +available `,
+		"device watch":      `(?m) demo-\w+-\d+ +demo-\w+ +(COMPLETE → NONE +heartbeat|NONE → COMPLETE)`,
+		"adapter away":      `(?m)^demo-south: expected to be away`,
+		"device list":       `(?m)^demo-south-005 +demo-south +NONE +planned `,
+		"adapter back":      `(?m)^demo-south: no absence`,
 	}
 	export := steps[0]
 	if !strings.HasPrefix(export, "export QUORATE_ADDR=") {
