@@ -191,6 +191,15 @@ func TestChangeWithoutRequestIDIsNeverRepeatedBlindly(t *testing.T) {
 	}
 }
 
+func TestReportIsRepeated(t *testing.T) {
+	request := &quoratev1.ReportLevelsRequest{Adapter: "north"}
+	group := fakeGroup(t, 2)
+	group[0].answer = always("ReportLevels", ambiguity)
+	if _, err := openOn(t, group, nil).Devices().ReportLevels(t.Context(), request); err != nil || len(group[1].calls("ReportLevels")) != 1 {
+		t.Errorf("error %v, calls %v", err, group[1].calls("ReportLevels"))
+	}
+}
+
 func TestReadGoesElsewhere(t *testing.T) {
 	t.Parallel()
 	for name, failure := range map[string]func(context.Context) error{

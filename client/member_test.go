@@ -23,6 +23,7 @@ import (
 
 // fakeMember is a member that answers as a test tells it to: a real one can't be made to fail at the right moment.
 type fakeMember struct {
+	quoratev1.UnimplementedDeviceServiceServer
 	quoratev1.UnimplementedPartitionServiceServer
 	quoratev1.UnimplementedMemberServiceServer
 	quoratev1.UnimplementedEventServiceServer
@@ -128,6 +129,10 @@ func (m *fakeMember) AddLearner(ctx context.Context, r *quoratev1.AddLearnerRequ
 	return &quoratev1.AddLearnerResponse{Header: m.header()}, m.call(ctx, "AddLearner", r.GetId())
 }
 
+func (m *fakeMember) ReportLevels(ctx context.Context, r *quoratev1.ReportLevelsRequest) (*quoratev1.ReportLevelsResponse, error) {
+	return &quoratev1.ReportLevelsResponse{Header: m.header()}, m.call(ctx, "ReportLevels", r.GetAdapter())
+}
+
 func (m *fakeMember) ListMembers(ctx context.Context, _ *quoratev1.ListMembersRequest) (*quoratev1.ListMembersResponse, error) {
 	if err := m.call(ctx, "ListMembers", ""); err != nil {
 		return nil, err
@@ -200,6 +205,7 @@ func (m *fakeMember) listen(t *testing.T, address string, transport credentials.
 	quoratev1.RegisterMemberServiceServer(server, m)
 	quoratev1.RegisterEventServiceServer(server, m)
 	quoratev1.RegisterGateServiceServer(server, m)
+	quoratev1.RegisterDeviceServiceServer(server, m)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"quorate/client"
@@ -26,12 +27,13 @@ func (a *Adapter) Run(ctx context.Context) error {
 		return fmt.Errorf("adapter %s: %w", a.name, ErrNotRegistered)
 	}
 	running, cancel := context.WithCancel(ctx)
-	ended := make(chan error)
-	go func() { ended <- a.keepConfirming(running) }()
-	go func() { ended <- a.persist(running, "audit", func() error { return a.answerAudits(running) }) }()
+	ended := make(chan error, 2)
+	var both sync.WaitGroup
+	both.Go(func() { ended <- a.keepConfirming(running) })
+	both.Go(func() { ended <- a.persist(running, "audit", func() error { return a.answerAudits(running) }) })
 	err := <-ended
 	cancel()
-	<-ended
+	both.Wait()
 	if ctx.Err() != nil {
 		return nil
 	}

@@ -30,6 +30,7 @@ type registration struct {
 // Register tells the group of all devices that the adapter has: others that the group knows stay,
 // at NONE. A stream that breaks is resumed behind the last chunk that was acknowledged. Where a
 // newer registration has begun meanwhile, the error has the reason client.ReasonStaleRegistration.
+// A device without a level keeps the one last reported here; if there is none it counts as Complete.
 func (a *Adapter) Register(ctx context.Context, devices []*quoratev1.DeviceRegistration) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,7 +71,7 @@ exist is added, with a heartbeat limit of 5s.`,
 		if err != nil {
 			return err
 		}
-		defer group.Close()
+		defer func() { _ = group.Close() }()
 		if err := s.register(ctx, group); err != nil {
 			return &serverError{err}
 		}
@@ -124,12 +125,13 @@ func (s *simulation) register(ctx context.Context, group *client.Client) error {
 // run lets devices fail and come back, and answers audits, until ctx ends or the group refuses.
 func (s *simulation) run(ctx context.Context) error {
 	running, cancel := context.WithCancel(ctx)
-	ended := make(chan error)
-	go func() { ended <- s.adapter.Run(running) }()
-	go func() { ended <- s.fail(running) }()
+	ended := make(chan error, 2)
+	var both sync.WaitGroup
+	both.Go(func() { ended <- s.adapter.Run(running) })
+	both.Go(func() { ended <- s.fail(running) })
 	err := <-ended
 	cancel()
-	<-ended
+	both.Wait()
 	if ctx.Err() != nil {
 		return nil
 	}

@@ -73,13 +73,13 @@ func startScripted(t *testing.T, answer func(ctx context.Context, call int) erro
 }
 
 // serveFor serves what register adds until the test ends, and returns where.
-func serveFor(t *testing.T, register func(*grpc.Server)) (address string) {
+func serveFor(t *testing.T, register func(*grpc.Server), options ...grpc.ServerOption) (address string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(options...)
 	register(server)
 	done := make(chan struct{})
 	go func() {

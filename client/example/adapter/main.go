@@ -31,7 +31,7 @@ func run(ctx context.Context, address, name string, files []string) error {
 	if err != nil {
 		return err
 	}
-	defer group.Close()
+	defer func() { _ = group.Close() }()
 	a := adapter.New(group, name, adapter.Options{})
 	var devices []*quoratev1.DeviceRegistration
 	for _, file := range files {
