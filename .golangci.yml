@@ -49,7 +49,7 @@ linters:
         - name: context-as-argument
     misspell:
       locale: UK
-      ignore-rules: [organizes] # The name of a reference type in Part 3.
+      ignore-rules: [organizes, mosquitto] # The names of a reference type in Part 3 and of a broker.
   exclusions:
     generated: strict
     rules:
