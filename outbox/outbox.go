@@ -291,8 +291,12 @@ func (s *sink) advance(l leadership, revision uint64, device string) error {
 func (o *Outbox) measure(m *telemetry.Metrics) error {
 	bySink := func(name, help string, of func(*sink) *atomic.Uint64) telemetry.Metric[*Outbox] {
 		return telemetry.CounterBy(name, help, []string{"sink"}, func(o *Outbox, report telemetry.Report) {
-			for _, s := range o.sinks {
-				report(float64(of(s).Load()), s.name)
+			for _, name := range []string{"kafka", "mqtt", "ncmp"} {
+				count := uint64(0)
+				if i := slices.IndexFunc(o.sinks, func(s *sink) bool { return s.name == name }); i >= 0 {
+					count = of(o.sinks[i]).Load()
+				}
+				report(float64(count), name)
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package brokers
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -12,13 +13,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/devgroup"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/testkit"
 )
+
+var stormDevices = flag.Int("storm-devices", 200, "devices of the storm; each 1,000 have a reporter that sends all it can")
 
 // consumer keeps levels as the manual says, and notes what breaks the outbox's promises.
 type consumer struct {
@@ -67,11 +72,13 @@ func (c *consumer) take(id string, data []byte) {
 
 func (c *consumer) await(t *testing.T, want map[string]string) {
 	t.Helper()
-	testkit.Eventually(t, c.name+" has what the queries say", func() bool {
+	if !testkit.Within(5*testkit.Patience, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return maps.Equal(c.levels, want)
-	})
+	}) {
+		t.Fatalf("%s does not have what the queries say", c.name)
+	}
 }
 
 type group struct {
@@ -150,10 +157,13 @@ func (g *group) levels() map[string]string {
 // killDuringStorm kills the leader, and then a follower, with edges before, between and after.
 func (g *group) killDuringStorm(ids []string) {
 	var edges atomic.Int64
-	defer g.storm(ids, &edges)()
+	for some := range slices.Chunk(ids, 1000) {
+		defer g.storm(some, &edges)()
+	}
 	more := func() {
-		from := edges.Load()
-		testkit.Eventually(g.t, "the storm goes on", func() bool { return edges.Load() > from+3000 })
+		from, began := edges.Load(), time.Now()
+		testkit.Eventually(g.t, "the storm goes on", func() bool { return edges.Load() > from+15*int64(len(ids)) })
+		g.t.Logf("%.0f edges a second, %d so far", float64(edges.Load()-from)/time.Since(began).Seconds(), edges.Load())
 	}
 	for _, ofLeader := range []bool{true, false} {
 		more()
@@ -189,16 +199,26 @@ func TestConsumersHaveWhatQueriesSayAfterKills(t *testing.T) {
 	ask(g, quoratev1.NewAdapterServiceClient, quoratev1.AdapterServiceClient.PutAdapter,
 		&quoratev1.PutAdapterRequest{RequestId: "put", Adapter: "storm", Settings: &quoratev1.AdapterSettings{}})
 	ids := []string{"a/b+#c %", "größe", "non\uffffcharacter"}
-	for i := range 200 {
+	for i := range *stormDevices {
 		ids = append(ids, fmt.Sprint("d", i))
 	}
-	register := &quoratev1.RegisterDevicesRequest{RequestId: "register", Adapter: "storm"}
-	for _, id := range ids {
-		register.Devices = append(register.Devices, &quoratev1.DeviceRegistration{Id: id})
+	for some := range slices.Chunk(ids, 1000) {
+		register := &quoratev1.RegisterDevicesRequest{RequestId: fmt.Sprintf("register-%x", some[0]), Adapter: "storm"}
+		for _, id := range some {
+			register.Devices = append(register.Devices, &quoratev1.DeviceRegistration{Id: id})
+		}
+		ask(g, quoratev1.NewDeviceServiceClient, quoratev1.DeviceServiceClient.RegisterDevices, register)
 	}
-	ask(g, quoratev1.NewDeviceServiceClient, quoratev1.DeviceServiceClient.RegisterDevices, register)
 	g.killDuringStorm(ids)
 	ask(g, quoratev1.NewDeviceServiceClient, quoratev1.DeviceServiceClient.RemoveDevices, &quoratev1.RemoveDevicesRequest{RequestId: "remove", Adapter: "storm", Ids: ids[2:20]})
+	// Each of these is one record, which the outbox expands device by device.
+	for i, lasts := range []*durationpb.Duration{durationpb.New(time.Hour), nil} {
+		ask(g, quoratev1.NewDeviceServiceClient, quoratev1.DeviceServiceClient.PlanAbsence,
+			&quoratev1.PlanAbsenceRequest{RequestId: fmt.Sprint("absence-", i), Adapter: "storm", Duration: lasts})
+	}
+	// Levels may pass through the final ones on their way, so the consumers wait for a last change.
+	ask(g, quoratev1.NewDeviceServiceClient, quoratev1.DeviceServiceClient.RegisterDevices,
+		&quoratev1.RegisterDevicesRequest{RequestId: "last", Adapter: "storm", Devices: []*quoratev1.DeviceRegistration{{Id: "last"}}})
 	for _, c := range []*consumer{records, live} {
 		c.await(t, g.levels())
 		c.mu.Lock()
