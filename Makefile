@@ -10,7 +10,7 @@ PEERS   := bench/opcua
 BROWSER := admin/browser
 ETCD    := bench/etcd/server
 
-.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium lab-tools gcc vendor-page clean help
+.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
 
 help: ## Show this list.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | column -t -s "$$(printf '\t')"
@@ -22,7 +22,7 @@ dev: build ## Run three members with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev $(ARGS)
 
 # .ci/test has the groups of packages, and how each is run.
-test: chromium lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
+test: chromium mosquitto lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
 	GO=$(GO) RACE=$(RACE) .ci/test
 
 race: lab-tools gcc ## Run only the tests in one process, under the race detector.
@@ -45,6 +45,10 @@ test-recipe: $(TOOLS)/.installed ## Add the example of docs/adding-a-resource.md
 
 chromium: ## Install the browser that the browser tests drive, if it is missing; as root, on Debian.
 	@.ci/need chromium:chromium
+
+# The MQTT broker that the tests of the outbox publish to.
+mosquitto:
+	@.ci/need mosquitto:mosquitto
 
 # What jepsen/lab makes namespaces and disks with.
 lab-tools:
@@ -100,6 +104,9 @@ bench-backup: build ## Save, restore and recover with a million partitions: time
 bench-commit: build ## Commits per second and latency: three processes, real fsync, bolt and wal.
 	$(GO) run ./bench/commit -quorate $(BIN)/quorate $(ARGS)
 
+bench-devices: build ## Edges per second, registration, an outage and a million devices, held against floors. ARGS=-quick uses small numbers.
+	$(GO) run ./bench/devices -quorate $(BIN)/quorate $(ARGS)
+
 # etcd is built in a module of its own, with the dependencies that its own release asks for.
 $(BIN)/etcd: $(ETCD)/go.mod $(ETCD)/go.sum $(ETCD)/main.go
 	$(GO) -C $(ETCD) build -trimpath -o $(abspath $@) .
@@ -134,7 +141,7 @@ chaos-short: ## The two minutes of chaos that belong to every change.
 chaos-mutants: lab-tools ## Prove that the checks of chaos notice broken rules, each within 5 minutes.
 	$(GO) build -tags mutant -o $(BIN)/quorate-mutant ./cmd/quorate
 	$(GO) build -o $(BIN)/chaos-run ./jepsen
-	for m in no-sync unconfirmed no-barrier wall-clock serving-for-ever open-gates amnesia; do \
+	for m in no-sync unconfirmed no-barrier wall-clock serving-for-ever open-gates amnesia trust-unassessed; do \
 	  $(BIN)/chaos-run --quorate $(BIN)/quorate-mutant --mutant $$m --out $(BIN)/chaos-mutants $(CHAOS_ARGS) || exit 1; done
 
 clean: ## Remove what was built.

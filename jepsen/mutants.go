@@ -42,6 +42,7 @@ var mutantRuns = []mutantRun{
 	{"serving-for-ever", "member,topology,serving,level,watch", "isolate,halves", 130 * time.Second, 16 * time.Second, []string{"levels"}},
 	{"open-gates", "member,partition,gate,watch", "none", 45 * time.Second, 0, []string{"partitions"}},
 	{"amnesia", "member,topology,partition,lease,watch", "lost-disk,old-disk", 55 * time.Second, 0, []string{"durability", "linearizability", "generations", "watches"}},
+	{"trust-unassessed", "member,device,watch", "none", 45 * time.Second, 0, []string{"devices"}},
 }
 
 func mutantNames() []string {

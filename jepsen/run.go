@@ -121,7 +121,10 @@ func (c *chaos) live(ctx context.Context) (err error) {
 		Environment: environment,
 		Binary:      c.binary, Out: c.out, Members: c.members, LogStore: c.logStore, Seed: c.seed,
 		SnapshotEntries: snapshotEntries,
-		Settings:        []string{fmt.Sprintf("redundancy: {recoverDwell: %v}", recoverDwell)},
+		Settings: []string{
+			fmt.Sprintf("redundancy: {recoverDwell: %v}", recoverDwell),
+			fmt.Sprintf("adapters: {checkInterval: %v, allowedUrls: ['%s']}", traffic.CheckInterval, lab.ClientAddress),
+		},
 	})
 	if err != nil {
 		return fmt.Errorf("set up the laboratory: %w", err)

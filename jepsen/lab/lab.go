@@ -34,8 +34,11 @@ const (
 	MaxMembers = 9
 )
 
+// ClientAddress is [Lab.Clients] as text, for settings that are made before the laboratory.
+const ClientAddress = "10.77.0.100"
+
 // clients is the address of whoever is outside of all members.
-var clients = netip.MustParseAddr("10.77.0.100")
+var clients = netip.MustParseAddr(ClientAddress)
 
 // Options say what to set up.
 type Options struct {

@@ -57,7 +57,8 @@ func identify(request proto.Message) bool {
 	m := request.ProtoReflect()
 	field := m.Descriptor().Fields().ByName("request_id")
 	if field == nil {
-		return false
+		_, reports := request.(*quoratev1.ReportLevelsRequest) // It changes something, and has none.
+		return reports
 	}
 	m.Set(field, protoreflect.ValueOfString(rand.Text()))
 	return true

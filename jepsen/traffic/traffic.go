@@ -36,7 +36,7 @@ type Workload struct {
 
 // All are the workloads, in the order in which they are set up, and read at the end: watches are last, since they are told what others saw.
 func All() []Workload {
-	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), watches()}
+	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), devices(), watches()}
 }
 
 // Only returns the workloads with the given names, in the order of all, and an error naming one that is none.
@@ -79,6 +79,7 @@ type Env struct {
 	stores     *stores
 	// watcher is the watch that goes wherever it can.
 	watcher *watcher
+	fleet   *fleet
 }
 
 // NewEnv connects to the first members of a laboratory.
@@ -111,6 +112,9 @@ func (e *Env) Close() error {
 	var errs []error
 	for _, c := range e.At {
 		errs = append(errs, c.Close())
+	}
+	if e.fleet != nil {
+		errs = append(errs, e.fleet.close())
 	}
 	if e.Group != nil {
 		errs = append(errs, e.Group.Close())
