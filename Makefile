@@ -8,6 +8,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 INTEROP := opcua/interop
 PEERS   := bench/opcua
 BROWSER := admin/browser
+BROKERS := outbox/brokers
 ETCD    := bench/etcd/server
 
 .PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
@@ -22,7 +23,7 @@ dev: build ## Run three members with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev $(ARGS)
 
 # .ci/test has the groups of packages, and how each is run.
-test: chromium mosquitto lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
+test: chromium mosquitto lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
 	GO=$(GO) RACE=$(RACE) .ci/test
 
 race: lab-tools gcc ## Run only the tests in one process, under the race detector.
@@ -48,7 +49,7 @@ chromium: ## Install the browser that the browser tests drive, if it is missing;
 
 # The MQTT broker that the tests of the outbox publish to.
 mosquitto:
-	@.ci/need mosquitto:mosquitto
+	@.ci/need mosquitto_passwd:mosquitto kcat:kcat
 
 # What jepsen/lab makes namespaces and disks with.
 lab-tools:
@@ -145,4 +146,4 @@ chaos-mutants: lab-tools ## Prove that the checks of chaos notice broken rules, 
 	  $(BIN)/chaos-run --quorate $(BIN)/quorate-mutant --mutant $$m --out $(BIN)/chaos-mutants $(CHAOS_ARGS) || exit 1; done
 
 clean: ## Remove what was built.
-	rm -rf $(BIN) $(INTEROP)/node_modules $(PEERS)/node_modules $(BROWSER)/node_modules
+	rm -rf $(BIN) $(INTEROP)/node_modules $(PEERS)/node_modules $(BROWSER)/node_modules $(BROKERS)/node_modules

@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// KeptDeviceChanges is how many records of changes are kept for watches, and MaxBacklog how many
-	// for a sink. The change of an adapter is one record, however many devices it has.
+	// KeptDeviceChanges is how many records of changes are kept for watches.
+	// The change of an adapter is one record, however many devices it has.
 	KeptDeviceChanges = 1 << 17
-	MaxBacklog        = 1 << 21
+	// MaxBacklog is how many are kept for a sink.
+	MaxBacklog = 1 << 21
 	// MaxSinks bounds the sinks of the outbox.
 	MaxSinks = 16
 
