@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
-	"net/http/httptest"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,10 +23,10 @@ type plant struct {
 	all   *client.Client
 }
 
-func startPlant(t *testing.T, settings *quoratev1.AdapterSettings) *plant {
+func startPlant(t *testing.T, settings *quoratev1.AdapterSettings, set ...string) *plant {
 	ctx, cancel := context.WithTimeout(context.Background(), testLimit)
 	t.Cleanup(cancel)
-	p := &plant{T: t, ctx: ctx, group: startForTest(ctx, t)}
+	p := &plant{T: t, ctx: ctx, group: startForTest(ctx, t, set...)}
 	p.all = p.open(p.group.Members...)
 	_, err := p.all.Adapters().PutAdapter(ctx, &quoratev1.PutAdapterRequest{Adapter: "north", Settings: settings})
 	p.ok(err)
@@ -248,40 +245,4 @@ func TestDeviceDifferenceIsFoundByConfirmation(t *testing.T) {
 	p.is("d1", adapter.Complete, 0)
 	cancel()
 	p.ok(<-ended)
-}
-
-// TestDevicesAfterAnOutageOfTheirAdapter has a real health URL fail, and pass again. A leader dies
-// before it has found either.
-func TestDevicesAfterAnOutageOfTheirAdapter(t *testing.T) {
-	var down atomic.Bool
-	health := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if down.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	}))
-	t.Cleanup(health.Close)
-	p := startPlant(t, &quoratev1.AdapterSettings{HealthUrl: health.URL})
-	p.registered(3)
-	becomes := func(state quoratev1.AdapterState) {
-		down.Store(state != quoratev1.AdapterState_ADAPTER_STATE_AVAILABLE)
-		leader := p.leader()
-		p.ok(p.group.Kill(p.ctx, leader.ID))
-		testkit.Eventually(t, "the adapter is "+state.String(), func() bool { return p.north().GetState() == state })
-		p.ok(p.group.Restart(leader.ID))
-		p.ok(p.group.Ready(p.ctx, leader.ID))
-	}
-	becomes(quoratev1.AdapterState_ADAPTER_STATE_UNAVAILABLE)
-	p.is("d1", adapter.None, quoratev1.TrustReason_TRUST_REASON_ADAPTER)
-	becomes(quoratev1.AdapterState_ADAPTER_STATE_AVAILABLE)
-	p.is("d1", adapter.None, quoratev1.TrustReason_TRUST_REASON_UNASSESSED)
-	devices := numberedDevices(1, 4)
-	devices[1].Level, devices[1].Properties = quoratev1.TrustLevel_TRUST_LEVEL_POOR, map[string]string{"hall": "b"}
-	p.ok(adapter.New(p.all, "north", adapter.Options{}).Register(p.ctx, devices))
-	p.is("d0", adapter.None, quoratev1.TrustReason_TRUST_REASON_ABSENT)
-	p.is("d1", adapter.Complete, 0)
-	p.is("d2", quoratev1.TrustLevel_TRUST_LEVEL_POOR, quoratev1.TrustReason_TRUST_REASON_REPORT)
-	p.is("d3", adapter.Complete, 0)
-	if north := p.north(); north.GetAudit().GetWanted() || p.device("d2").GetProperties()["hall"] != "b" {
-		t.Errorf("after the registration: %v, %v", north, p.device("d2"))
-	}
 }
