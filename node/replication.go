@@ -100,7 +100,10 @@ func (p *raftTransport) appendInParts(id raft.ServerID, target raft.ServerAddres
 		switch {
 		case err == nil && answer.Success:
 			*resp, sent, retry = answer, sent+len(part.Entries), true
-			p.log.retained.sent(id, part, part != args)
+			if part != args {
+				p.log.retained.behind(id, args)
+			}
+			p.log.retained.acknowledged(id, part)
 			if sent < len(args.Entries) && p.leads(args.Term, id) {
 				continue
 			}
@@ -170,7 +173,9 @@ type partsPipeline struct {
 func (p *partsPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	for sent := 0; ; {
 		part := partOf(args, sent, p.sender.sizes.of(p.id))
-		p.sender.log.retained.sent(p.id, part, part != args)
+		if part != args {
+			p.sender.log.retained.behind(p.id, args)
+		}
 		if sent += len(part.Entries); sent == len(args.Entries) {
 			return p.AppendPipeline.AppendEntries(part, resp)
 		}
@@ -191,5 +196,7 @@ func (p *partsPipeline) answered(answer raft.AppendFuture) {
 	if !answer.Response().Success {
 		// Raft takes no more answers after this one, and would wait for ever for room for the remaining parts.
 		_ = p.Close()
+		return
 	}
+	p.sender.log.retained.acknowledged(p.id, answer.Request())
 }

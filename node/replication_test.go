@@ -210,3 +210,31 @@ func TestRetentionIsBounded(t *testing.T) {
 		})
 	}
 }
+
+// TestRetentionWaitsForTheAnswer: raft sends again what a pipeline was given and the member did not take.
+func TestRetentionWaitsForTheAnswer(t *testing.T) {
+	log := sealedEntries(1, 5, 3, firstPartBytes)
+	for name, c := range map[string]struct {
+		has       int
+		deletable uint64
+	}{"taken": {2, 4}, "not taken": {1, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			p, _ := leadFollower(t, log[:c.has])
+			pipeline, _ := p.AppendEntriesPipeline("m2", "m2")
+			defer pipeline.Close()
+			go func() {
+				for range len(log) {
+					select {
+					case <-pipeline.Consumer():
+					case <-t.Context().Done():
+					}
+				}
+			}()
+			_, err := pipeline.AppendEntries(committedRequest(log, 2), new(raft.AppendEntriesResponse))
+			synctest.Wait()
+			if got := p.log.retained.deletable(1, 5); got != c.deletable {
+				t.Errorf("%s: entries up to %d may go, want %d; %v", name, got, c.deletable, err)
+			}
+		})
+	}
+}

@@ -23,9 +23,9 @@ type retention struct {
 }
 
 type need struct {
-	// index is the last entry that the member has or is being sent. The next request names its term, so it is kept too.
+	// index is the last entry that the member has, or that of the snapshot which it is being sent. The next request names its term, so it is kept too.
 	index uint64
-	// lag is the bytes that were written less those that were sent.
+	// lag is the bytes that were written less those that were acknowledged.
 	lag int64
 	// unaffordable is set while the disk has less room than that.
 	unaffordable bool
@@ -55,22 +55,29 @@ func (r *retention) sendingSnapshot(id raft.ServerID, index uint64) (ended func(
 	}
 }
 
-// sent notes a member's progress, and whether it is so far behind that one request doesn't bring it all.
-func (r *retention) sent(id raft.ServerID, part *raft.AppendEntriesRequest, behind bool) {
-	if len(part.Entries) == 0 {
+// behind keeps the entries of a request that is too large for one part, and all later ones.
+func (r *retention) behind(id raft.ServerID, request *raft.AppendEntriesRequest) {
+	if len(request.Entries) == 0 {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := r.needs[id]
-	if behind {
-		if n == nil || n.expired() {
-			n = &need{}
-			r.addLocked(id, n)
-		}
-		n.until = time.Now().Add(retainFor)
+	if n == nil || n.expired() {
+		n = &need{index: request.PrevLogEntry}
+		r.addLocked(id, n)
 	}
-	if n != nil {
+	n.until = time.Now().Add(retainFor)
+}
+
+// acknowledged notes a member's progress. What is only sent stays: raft sends it again if no answer comes.
+func (r *retention) acknowledged(id raft.ServerID, part *raft.AppendEntriesRequest) {
+	if len(part.Entries) == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.needs[id]; n != nil {
 		n.index, n.lag = lastOf(part), max(0, n.lag-int64(sizeOf(part.Entries...)))
 	}
 }
