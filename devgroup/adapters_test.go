@@ -129,3 +129,20 @@ func TestAdapterURLThatIsNotAllowedIsRefused(t *testing.T) {
 		t.Errorf("it was changed: %v", north)
 	}
 }
+
+// TestAdapterStaysAvailableOnTheWordOfAnotherMember fails the leader's three checks, and no other.
+func TestAdapterStaysAvailableOnTheWordOfAnotherMember(t *testing.T) {
+	var calls atomic.Int32
+	health := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if calls.Add(1) <= 3 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	t.Cleanup(health.Close)
+	p := startPlant(t, nil, "adapters.checkInterval=100ms")
+	p.registered(1)
+	_, err := p.all.Adapters().PutAdapter(p.ctx, &quoratev1.PutAdapterRequest{Adapter: "north", Settings: &quoratev1.AdapterSettings{HealthUrl: health.URL}})
+	p.ok(err)
+	testkit.Eventually(t, "the check after those of the leader and of both others", func() bool { return calls.Load() > 3+2 })
+	p.is("d0", adapter.Complete, 0) // An outage would have left it unassessed.
+}

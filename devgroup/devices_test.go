@@ -119,6 +119,18 @@ func TestDeviceTimesOutUnderTheNextLeader(t *testing.T) {
 	p.is("d2", adapter.Complete, 0)
 }
 
+func TestDeviceTimesOutAtTheLimitOfItsClass(t *testing.T) {
+	p := startPlant(t, &quoratev1.AdapterSettings{Classes: []*quoratev1.DeviceClass{
+		{Name: "fast", HeartbeatLimits: &quoratev1.HeartbeatLimits{None: durationpb.New(time.Second)}},
+	}})
+	a := adapter.New(p.all, "north", adapter.Options{})
+	p.ok(a.Register(p.ctx, []*quoratev1.DeviceRegistration{{Id: "d0", Class: "fast"}, {Id: "d1"}}))
+	p.ok(a.Lost(p.ctx, 0, "d0", "d1"))
+	p.killLeader()
+	testkit.Eventually(t, "d0 times out", func() bool { return p.device("d0").GetLevel() == adapter.None })
+	p.is("d1", adapter.Complete, 0)
+}
+
 // retries counts what an adapter logs.
 type retries int
 
