@@ -1,7 +1,6 @@
 package endpoint
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"quorate/opcua/session"
 	logv1 "quorate/proto/quorate/log/v1"
 	"quorate/redundancy"
-	"quorate/testkit"
 )
 
 var healthyPrimary = redundancy.Inputs{Generation: 1, Set: "line-a", Role: redundancy.Primary, Peers: []string{"m2"}, Lease: redundancy.Right}
@@ -118,18 +116,7 @@ func TestLevelThatRanOutIsNotPublished(t *testing.T) {
 	f := &fitness{}
 	f.move(healthyPrimary)
 	_, cfg := serve(t, listen(t), "m1", g, f)
-	c, err := gopcua.NewClient(cfg.Endpoint, gopcua.AutoReconnect(false))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Connect(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
-		defer cancel()
-		_ = c.Close(ctx)
-	})
+	c := connect(t, cfg.Endpoint)
 	notes := make(chan *gopcua.PublishNotificationData, 10)
 	sub, err := c.Subscribe(within(t), &gopcua.SubscriptionParameters{Interval: 500 * time.Millisecond}, notes)
 	if err != nil {
