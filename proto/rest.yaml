@@ -67,3 +67,18 @@ http:
     - {selector: quorate.v1.DeviceService.GetDevices, get: "/v1/devices:get"}
     - {selector: quorate.v1.DeviceService.ListDevices, get: /v1/devices}
     - {selector: quorate.v1.DeviceService.WatchDevices, get: "/v1/devices:watch"}
+    - {selector: quorate.v1.OriginService.RegisterOrigin, post: /v1/origins, body: "*"}
+    - {selector: quorate.v1.OriginService.UpdateOrigin, put: "/v1/origins/{origin.id}", body: "*"}
+    - {selector: quorate.v1.OriginService.SetOriginEnabled, post: "/v1/origins/{id}:setEnabled", body: "*"}
+    - {selector: quorate.v1.OriginService.UnregisterOrigin, delete: "/v1/origins/{id}"}
+    - {selector: quorate.v1.OriginService.GetOrigin, get: "/v1/origins/{id}"}
+    - {selector: quorate.v1.OriginService.ListOrigins, get: /v1/origins}
+    - {selector: quorate.v1.OriginService.PinFile, post: /v1/pins, body: "*"}
+    - {selector: quorate.v1.OriginService.ListPins, get: /v1/pins}
+    - {selector: quorate.v1.FileService.ListFiles, get: /v1/files}
+    - {selector: quorate.v1.FileService.StatFile, get: "/v1/files:stat"}
+    - {selector: quorate.v1.FileService.WatchFiles, get: "/v1/files:watch"}
+    - {selector: quorate.v1.FileService.RouteFile, get: "/v1/files:route"}
+    - {selector: quorate.v1.FileService.VerifyFile, post: "/v1/files:verify", body: "*"}
+    - {selector: quorate.v1.FileService.GetOriginHealth, get: "/v1/origins:health"}
+    - {selector: quorate.v1.FileService.CheckOrigins, post: "/v1/origins:check", body: "*"}
