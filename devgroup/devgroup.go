@@ -6,6 +6,7 @@ package devgroup
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -53,6 +55,10 @@ type Options struct {
 	Set []string
 	// Log takes what the members print. Nil means that it is dropped.
 	Log io.Writer
+	// Environment is added to that of the members, as NAME=VALUE.
+	Environment []string
+	// TLS is how Serve and Ready ask members that have certificates.
+	TLS *tls.Config
 }
 
 // Member is one process of the group, as `quorate dev --json` describes it.
@@ -82,7 +88,7 @@ func Start(ctx context.Context, o Options) (*Group, error) {
 		args = append(args, "--set", s)
 	}
 	g := &Group{options: o, dev: exec.Command(o.Binary, args...), restarted: make(map[string]*exec.Cmd)}
-	g.dev.Stderr = o.Log
+	g.dev.Stderr, g.dev.Env = o.Log, append(os.Environ(), o.Environment...)
 	// The death of the program that started the group must not leave members behind.
 	g.dev.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	out, err := g.dev.StdoutPipe()
@@ -192,6 +198,7 @@ func (g *Group) Restart(id string) error {
 	defer g.mu.Unlock()
 	cmd := exec.Command(g.options.Binary, "serve", "--config", filepath.Join(g.options.Data, id+".yaml"))
 	cmd.Stdout, cmd.Stderr = g.options.Log, g.options.Log
+	cmd.Env = append(os.Environ(), g.options.Environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -220,9 +227,13 @@ func (g *Group) Ready(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: g.options.TLS}}
+	scheme := "http://"
+	if g.options.TLS != nil {
+		scheme = "https://"
+	}
 	return waitUntil(ctx, id+" is ready", func() bool {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.HTTP+"/readyz", nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+m.HTTP+"/readyz", nil)
 		if err != nil {
 			return false
 		}
@@ -236,9 +247,16 @@ func (g *Group) Ready(ctx context.Context, id string) error {
 }
 
 // Dial connects to a member's gRPC port. A member that comes back is found within a fraction of a second.
-func Dial(m Member) (*grpc.ClientConn, error) {
+func Dial(m Member) (*grpc.ClientConn, error) { return DialTLS(m, nil) }
+
+// DialTLS is Dial for a member with certificates; nil means plain text.
+func DialTLS(m Member, config *tls.Config) (*grpc.ClientConn, error) {
+	security := insecure.NewCredentials()
+	if config != nil {
+		security = credentials.NewTLS(config)
+	}
 	return grpc.NewClient(m.GRPC,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithTransportCredentials(security),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, MaxDelay: 200 * time.Millisecond},
 			MinConnectTimeout: time.Second,

@@ -2,7 +2,6 @@ package devgroup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -12,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -42,77 +40,19 @@ func StartWired(ctx context.Context, o Options, settings map[string]any) (w *Wir
 			err = errors.Join(err, w.Stop())
 		}
 	}()
-	at := func(offset, i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(o.BasePort+offset+i)) }
-	var bootstrap []map[string]string
 	for i := 1; i <= wiredMembers; i++ {
 		id := fmt.Sprintf("m%d", i)
-		bootstrap = append(bootstrap, map[string]string{"member": id, "raft": at(4, i)})
-		if w.Raft[id], err = NewWire(at(4, i), at(30, i), w.pids); err != nil {
+		if w.Raft[id], err = NewWire(o.address(4, i), o.address(raftPorts, i), w.pids); err != nil {
 			return nil, err
 		}
-		if w.Health[id], err = newHealth(at(14, i), at(10, i)); err != nil {
+		if w.Health[id], err = newHealth(o.address(14, i), o.address(10, i)); err != nil {
 			return nil, err
 		}
-		if w.OPCUA[id], err = NewWire(at(24, i), at(20, i), w.pids); err != nil {
-			return nil, err
-		}
-		w.Members = append(w.Members, Member{ID: id, GRPC: at(0, i), HTTP: at(10, i), OPCUA: "opc.tcp://" + at(20, i)})
-	}
-	if err := os.MkdirAll(o.Data, 0o700); err != nil {
-		return nil, err
-	}
-	for i, m := range w.Members {
-		config := map[string]any{
-			"member": m.ID, "site": "demo", "dataDir": filepath.Join(o.Data, m.ID), "dev": true, "bootstrap": bootstrap,
-			"raft":  map[string]any{"address": at(30, i+1), "advertise": at(4, i+1)},
-			"grpc":  map[string]any{"address": m.GRPC},
-			"http":  map[string]any{"address": m.HTTP},
-			"opcua": map[string]any{"address": strings.TrimPrefix(m.OPCUA, "opc.tcp://")},
-		}
-		for key, value := range settings {
-			config[key] = value
-		}
-		document, err := json.Marshal(config) // JSON is YAML too.
-		if err != nil {
-			return nil, err
-		}
-		if err := os.WriteFile(filepath.Join(o.Data, m.ID+".yaml"), document, 0o600); err != nil {
-			return nil, err
-		}
-		if err := w.Restart(m.ID); err != nil {
+		if w.OPCUA[id], err = NewWire(o.address(24, i), o.address(20, i), w.pids); err != nil {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, StartLimit)
-	defer cancel()
-	for _, m := range w.Members {
-		if err := w.Ready(ctx, m.ID); err != nil {
-			return nil, err
-		}
-	}
-	return w, w.announced(ctx)
-}
-
-// announced waits until all members have said who they are: only then does the group know what all of them can do.
-func (w *Wired) announced(ctx context.Context) error {
-	conn, err := Dial(w.Members[0])
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	return waitUntil(ctx, "all members are known", func() bool {
-		list, err := quoratev1.NewMemberServiceClient(conn).ListMembers(ctx, &quoratev1.ListMembersRequest{})
-		if err != nil {
-			return false
-		}
-		known := 0
-		for _, m := range list.GetMembers() {
-			if m.GetGrpcAddress() != "" {
-				known++
-			}
-		}
-		return known == len(w.Members)
-	})
+	return w, w.serve(ctx, wiredMembers, 4, func(string) map[string]any { return settings })
 }
 
 // Set is the redundant set of the first members, of two unless its policies allow more, m1 being the Primary, whose probes go through the wires.
