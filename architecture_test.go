@@ -123,6 +123,7 @@ var arrows = []struct {
 	{"origins/driver", nil, "it is the contract between the tree and the storages"},
 	{"origins/cache", nil, "it knows keys and bytes"},
 	{"origins/drivers", []string{"proto", "origins/driver", "origins/testbed"}, "a driver knows one storage, and nothing of the tree"},
+	{"origins/drivers/drivertest", []string{"origins/driver", "testkit"}, "it judges a driver by the contract alone"},
 	{"origins/testbed", []string{"proto", "testkit"}, "it starts the servers of others for tests"},
 	{"origins/mount", []string{"proto"}, "the mount knows the tree by its service alone, as it runs on other machines too"},
 	{"origins/endtoend", []string{"proto", "devgroup", "pki", "origins/testbed"}, "its tests know members by their public APIs only"},
