@@ -22,6 +22,7 @@ import (
 //   - A map is a list of its keys and values, in order of the keys, which are strings.
 //   - A message is 0 where it is absent, else 1 and its fields in the order of their numbers, absent
 //     ones as zero.
+//   - An optional number or bool is 0 where it is absent, else 1 and its value.
 //   - A oneof is the number of its field, 0 where it is unset, then the field.
 //
 // canonical_released.go lists the messages that differ from this, such as by fields that they got
@@ -94,7 +95,8 @@ type layout struct {
 // field is a field of a message, with the layout of the messages that it holds.
 type field struct {
 	protoreflect.FieldDescriptor
-	holds *layout
+	holds    *layout
+	optional bool
 }
 
 // layoutTable has the layouts of messages by their names.
@@ -121,9 +123,12 @@ func (t layoutTable) add(message protoreflect.MessageDescriptor) *layout {
 	for i := range message.Fields().Len() {
 		f := field{FieldDescriptor: message.Fields().Get(i)}
 		oneof := f.ContainingOneof()
-		if f.Kind() == protoreflect.FloatKind || f.Kind() == protoreflect.DoubleKind || oneof != nil && (oneof.Index() > 0 || oneof.IsSynthetic()) ||
+		if f.optional = f.HasOptionalKeyword(); f.optional {
+			oneof = nil
+		}
+		if f.Kind() == protoreflect.FloatKind || f.Kind() == protoreflect.DoubleKind || oneof != nil && oneof.Index() > 0 ||
 			f.IsMap() && (f.MapKey().Kind() != protoreflect.StringKind || f.MapValue().Message() != nil) {
-			panic(fmt.Sprintf("fsm: %s has no canonical form: it is a float, optional, in a second oneof, or a map of more than scalars by strings", f.FullName()))
+			panic(fmt.Sprintf("fsm: %s has no canonical form: it is a float, in a second oneof, or a map of more than scalars by strings", f.FullName()))
 		}
 		if f.Message() != nil && !f.IsMap() {
 			f.holds = t.add(f.Message())
@@ -205,6 +210,10 @@ func (c *canonical) field(f field, m protoreflect.Message) {
 		c.list(f, v.List())
 	case f.holds != nil:
 		c.encode(f.holds, v.Message(), false)
+	case f.optional:
+		if c.bool(m.Has(f.FieldDescriptor)); m.Has(f.FieldDescriptor) {
+			c.scalar(f.Kind(), v)
+		}
 	default:
 		c.scalar(f.Kind(), v)
 	}

@@ -10,11 +10,14 @@ var leadersWord = fieldNames{"gates_closed"}
 // digests and fingerprints depend on every row. A new message needs none; a field that is added to
 // a released message has to be listed as later, or the frozen files no longer match.
 var deviations = map[protoreflect.FullName]deviation{
-	// The order of sets and servers in a document says nothing.
+	// The order of sets, servers, origins and subtrees in a document says nothing.
 	"quorate.v1.RedundantSet":    {sortedBy: "id"},
 	"quorate.v1.RedundantServer": {sortedBy: "member"},
+	"quorate.v1.Origin":          {sortedBy: "id"},
+	"quorate.v1.Subtree":         {sortedBy: "path"},
 
 	"quorate.v1.Actor":      {later: fieldNames{"via"}},
+	"quorate.v1.Topology":   {later: fieldNames{"origins", "subtrees"}},
 	"quorate.v1.Generation": {later: fieldNames{"swapped_by"}},
 	"quorate.v1.ApplyLease": {marks: fieldNames{"rollout"}},
 	"quorate.v1.RedundancyPolicies": {later: fieldNames{

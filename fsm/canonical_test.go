@@ -210,7 +210,8 @@ func fill(m protoreflect.Message, of string) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if f.ContainingOneof() != nil && string(f.Name()) != of {
+		choice := f.ContainingOneof() != nil && !f.HasOptionalKeyword()
+		if choice && string(f.Name()) != of {
 			continue
 		}
 		switch {
@@ -223,7 +224,7 @@ func fill(m protoreflect.Message, of string) {
 		case f.IsList():
 		case f.Message() != nil:
 			fill(m.Mutable(f).Message(), "")
-		case f.ContainingOneof() == nil:
+		case !choice:
 			m.Set(f, other(f, m.Get(f)))
 		}
 	}
@@ -261,6 +262,10 @@ func change(m protoreflect.Message, path string, changed func(path string)) {
 		default:
 			m.Set(f, other(f, v))
 			changed(at)
+			if f.HasOptionalKeyword() {
+				m.Clear(f)
+				changed(at)
+			}
 			m.Set(f, v)
 		}
 		return true

@@ -158,6 +158,8 @@ func Codes(kind logv1.Kind) KindCodes {
 		return KindCodes{GRPC: 12, StatusCode: 0x803D0000, Exit: 2} // Unimplemented, BadNotSupported
 	case logv1.Kind_KIND_UNAVAILABLE:
 		return KindCodes{GRPC: 14, StatusCode: 0x808D0000, Exit: 3} // Unavailable, BadOutOfService
+	case logv1.Kind_KIND_DENIED:
+		return KindCodes{GRPC: 7, StatusCode: 0x801F0000, Exit: 2} // PermissionDenied, BadUserAccessDenied
 	default:
 		return KindCodes{GRPC: 13, StatusCode: 0x80020000, Exit: 2} // Internal, BadInternalError
 	}

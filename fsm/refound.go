@@ -88,7 +88,7 @@ func (a *application) refoundTopology(r Refounding) error {
 			}
 		}
 	}
-	if _, refusal := a.publish(r.Topology, 0, publishing{}); refusal != nil {
+	if _, refusal := a.publish(r.Topology, 0, publishing{refounding: true}); refusal != nil {
 		return refusal
 	}
 	return nil

@@ -17,6 +17,8 @@ type publishing struct {
 	forceSet string
 	// swapped is the set whose roles were swapped without a person, empty if none.
 	swapped string
+	// refounding is a publish by who has the files of a member; it may name members that have yet to join.
+	refounding bool
 }
 
 // rollsOut says whether publishing begins roll-outs: from the time on when every member that has announced itself knows them. A

@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = DeviceVersion
+const CommandVersion = OriginVersion
 
 // resources lists all parts of the state. Snapshots and the digest have them in this order, so a
 // new one goes to the end.
@@ -21,6 +21,7 @@ var resources = []resource{
 	instanceResource,
 	groupResource,
 	deviceResource,
+	originResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -39,6 +40,7 @@ type State struct {
 	instances   instances
 	group       group
 	devices     devices
+	origins     origins
 }
 
 // New returns the state before the first entry.

@@ -29,7 +29,8 @@ var topologyResource = resource{
 	create: func(s *State) { s.topology = newTopologies() },
 	share:  func(from, to *State) { to.topology = from.topology.snapshot() },
 	commands: []command{
-		publicCommand(1, (*application).publishTopology).needing(publishVersion),
+		publicCommand(1, (*application).publishSets).needing(publishVersion),
+		publicCommand(OriginVersion, (*application).publishWithOrigins),
 		publicCommand(1, (*application).rollbackTopology),
 		ownCommand(rolloutVersion, (*application).swapRoles),
 	},
@@ -67,9 +68,13 @@ func (t *topologies) setCurrent(g *quoratev1.Generation) {
 }
 
 // publishVersion is the command version that a publish needs: an older member would take no notice
-// of force or of policies.
+// of force, policies or origins. Only such a member proposes this command with origins, so that it
+// is refused wherever a newer one leads.
 func publishVersion(c *logv1.Command) uint32 {
-	if p := c.GetPublishTopology(); p.GetForce() || p.GetForceSet() != "" || hasPolicies(p.GetTopology()) {
+	switch p := c.GetPublishTopology(); {
+	case declares(p.GetTopology()):
+		return OriginVersion
+	case p.GetForce() || p.GetForceSet() != "" || hasPolicies(p.GetTopology()):
 		return rolloutVersion
 	}
 	return 1
@@ -102,9 +107,14 @@ func (a *application) rollbackTopology(c *logv1.RollbackTopology) (*logv1.Outcom
 
 // publish makes a document the next generation.
 func (a *application) publish(draft *quoratev1.Topology, rollbackOf uint64, p publishing) (*logv1.Outcome, *Refusal) {
-	topology, r := ValidateTopology(a.State, draft)
+	topology, r := a.validateTopology(draft, p.refounding)
 	if r != nil {
 		return nil, r
+	}
+	if !p.refounding {
+		if r := a.checkMayDeclare(topology); r != nil {
+			return nil, r
+		}
 	}
 	g := a.nextGeneration(topology)
 	g.RollbackOf = rollbackOf
@@ -134,6 +144,7 @@ func (a *application) putInForce(g *quoratev1.Generation, p publishing) *logv1.O
 	a.dropDeparted()
 	a.emit(&quoratev1.Event{Body: &quoratev1.Event_TopologyPublished{TopologyPublished: g}})
 	a.rollOut(p)
+	a.declareOrigins(p.before)
 	return published(g)
 }
 

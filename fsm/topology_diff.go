@@ -1,15 +1,20 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/fsm/tree"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // Diff returns what changes from one topology to another, by field, ordered by set, then by the fields of the set, then by
-// server. Nil is the empty topology. Where no change is found the digests are equal, for topologies in normal form.
+// server; then the origins by id and the subtrees by path. Nil is the empty topology. Where no change is found the digests are equal, for topologies in normal form.
 func Diff(before, after *quoratev1.Topology) []*quoratev1.TopologyChange {
 	old, now := fields(before), fields(after)
 	paths := tree.New[fieldPath, struct{}](fieldPath.compare)
@@ -32,24 +37,36 @@ func Diff(before, after *quoratev1.Topology) []*quoratev1.TopologyChange {
 
 // fieldPath names one field of a topology: by set and server instead of position, since order says nothing.
 type fieldPath struct {
+	list        int    // The list of the document that it is in; in others than that of sets, set is the id or path.
 	set, server string // server is empty for a field of the set itself.
 	order       int    // The place of the field in its message.
 	name        string
 }
 
+// The lists of a document.
+const (
+	inSets = iota
+	inOrigins
+	inSubtrees
+)
+
 func (p fieldPath) compare(q fieldPath) int {
+	if p.list != q.list {
+		return p.list - q.list
+	}
 	if c := strings.Compare(p.set, q.set); c != 0 {
 		return c
 	}
 	if c := strings.Compare(p.server, q.server); c != 0 {
 		return c
 	}
-	return p.order - q.order
+	return cmp.Or(p.order-q.order, strings.Compare(p.name, q.name))
 }
 
 func (p fieldPath) String() string {
 	if p.server == "" {
-		return fmt.Sprintf("sets[%s].%s", p.set, p.name)
+		list := [...]string{inSets: "sets", inOrigins: "origins", inSubtrees: "subtrees"}[p.list]
+		return fmt.Sprintf("%s[%s].%s", list, p.set, p.name)
 	}
 	return fmt.Sprintf("sets[%s].servers[%s].%s", p.set, p.server, p.name)
 }
@@ -74,5 +91,46 @@ func fields(t *quoratev1.Topology) tree.Map[fieldPath, string] {
 			}
 		}
 	}
+	for _, o := range t.GetOrigins() {
+		flatten(o.ProtoReflect(), "", 0, func(order int, name, value string) {
+			if name != "id" {
+				m.Set(fieldPath{list: inOrigins, set: o.GetId(), order: order, name: name}, value)
+			}
+		})
+	}
+	// The path is a field too, so that a subtree without settings shows.
+	for _, s := range t.GetSubtrees() {
+		flatten(s.ProtoReflect(), "", 0, func(order int, name, value string) {
+			m.Set(fieldPath{list: inSubtrees, set: s.GetPath(), order: order, name: name}, value)
+		})
+	}
 	return m
+}
+
+// flatten visits the fields that are set in an origin or subtree, and in the messages that it holds.
+func flatten(m protoreflect.Message, prefix string, above int, visit func(order int, name, value string)) {
+	for i := range m.Descriptor().Fields().Len() {
+		f := m.Descriptor().Fields().Get(i)
+		if !m.Has(f) {
+			continue
+		}
+		order, name, v := above+i, prefix+string(f.Name()), m.Get(f)
+		if prefix == "" {
+			order = i << 8
+		}
+		switch {
+		case f.IsList():
+			for j := range v.List().Len() {
+				visit(order, name+"["+strconv.Itoa(j)+"]", v.List().Get(j).String())
+			}
+		case f.Message() == nil:
+			visit(order, name, v.String())
+		default:
+			if d, ok := v.Message().Interface().(*durationpb.Duration); ok {
+				visit(order, name, d.AsDuration().String())
+			} else {
+				flatten(v.Message(), name+".", order, visit)
+			}
+		}
+	}
 }

@@ -21,6 +21,10 @@ const (
 // ValidateTopology checks a draft against the rules of docs/redundancy.md and against the state, and returns it in normal
 // form: a copy with every default written out. The refusal names the first field that is wrong. Plan and publish both use it.
 func ValidateTopology(s *State, draft *quoratev1.Topology) (*quoratev1.Topology, *Refusal) {
+	return s.validateTopology(draft, false)
+}
+
+func (s *State) validateTopology(draft *quoratev1.Topology, refounding bool) (*quoratev1.Topology, *Refusal) {
 	t, r := normalise(draft)
 	if r != nil {
 		return nil, r
@@ -32,6 +36,9 @@ func ValidateTopology(s *State, draft *quoratev1.Topology) (*quoratev1.Topology,
 		return nil, r
 	}
 	if r := s.checkOneServing(t); r != nil {
+		return nil, r
+	}
+	if r := s.checkDeclarable(t, refounding); r != nil {
 		return nil, r
 	}
 	return t, nil
@@ -95,6 +102,10 @@ func normalise(draft *quoratev1.Topology) (*quoratev1.Topology, *Refusal) {
 			return nil, r
 		}
 		t.Sets = append(t.Sets, normal)
+	}
+	var r *Refusal
+	if t.Origins, t.Subtrees, r = normalDeclarations(draft); r != nil {
+		return nil, r
 	}
 	var c canonical
 	if c.message(t); len(c) > MaxTopologyBytes {

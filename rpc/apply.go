@@ -61,9 +61,7 @@ func (a *applyService) RollbackApply(ctx context.Context, request *quoratev1.Rol
 	if err != nil {
 		return nil, err
 	}
-	outcome, err := a.server.propose(ctx, request.GetRequestId(), &logv1.Command{Body: &logv1.Command_PublishTopology{
-		PublishTopology: &logv1.PublishTopology{ExpectedGeneration: request.GetExpectedGeneration(), Topology: draft, ForceSet: request.GetSet()},
-	}})
+	outcome, err := a.server.propose(ctx, request.GetRequestId(), fsm.PublishCommand(&logv1.PublishTopology{ExpectedGeneration: request.GetExpectedGeneration(), Topology: draft, ForceSet: request.GetSet()}))
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"quorate/fsm"
+	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
@@ -47,8 +48,11 @@ func planRollouts(state *fsm.State, publish *logv1.PublishTopology) ([]*quoratev
 	before := state
 	state = state.Snapshot()
 	r := &rehearsal{state: state}
-	// Nobody else's requests are without an actor, so the id can't have been used.
-	outcome, err := r.play(&logv1.Command{RequestId: "plan", Body: &logv1.Command_PublishTopology{PublishTopology: publish}})
+	// Nobody else's requests are without a name, so the id can't have been used. A plan says what
+	// happens when somebody publishes who may.
+	command := fsm.PublishCommand(publish)
+	command.RequestId, command.Actor = "plan", &quoratev1.Actor{Role: pki.RoleAdministrator.String()}
+	outcome, err := r.play(command)
 	if err != nil {
 		return nil, err
 	}

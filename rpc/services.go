@@ -36,6 +36,7 @@ var services = []service{
 	{&quoratev1.SnapshotService_ServiceDesc, quoratev1.RegisterSnapshotServiceHandler, func(s *Server) any { return &snapshotService{server: s} }},
 	{&quoratev1.AdapterService_ServiceDesc, quoratev1.RegisterAdapterServiceHandler, func(s *Server) any { return &adapterService{server: s} }},
 	{&quoratev1.DeviceService_ServiceDesc, quoratev1.RegisterDeviceServiceHandler, func(s *Server) any { return &deviceService{server: s} }},
+	{&quoratev1.OriginService_ServiceDesc, quoratev1.RegisterOriginServiceHandler, func(s *Server) any { return &originService{server: s} }},
 }
 
 // methodsOf returns the descriptors of all methods of the services.

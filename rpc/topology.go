@@ -45,14 +45,14 @@ func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.P
 			return nil, refusal
 		}
 	}
-	draft, refusal := fsm.ValidateTopology(view.State, request.GetTopology())
+	draft, refusal := fsm.ValidateTopology(view.State, composedTopology(request.GetTopology()))
 	if refusal != nil {
 		return nil, refusal
 	}
 	publish := &logv1.PublishTopology{
 		ExpectedGeneration: view.State.CurrentGeneration().GetNumber(), Topology: draft, Force: request.GetForce(),
 	}
-	admitted := view.State.Admit(&logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: publish}})
+	admitted := view.State.Admit(fsm.PublishCommand(publish))
 	if refusal := fsm.RefusalOf(admitted.Outcome); refusal != nil {
 		return nil, refusal
 	}
@@ -74,11 +74,13 @@ func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.P
 
 // PublishTopology makes a draft the next generation.
 func (t *topologyService) PublishTopology(ctx context.Context, request *quoratev1.PublishTopologyRequest) (*quoratev1.PublishTopologyResponse, error) {
-	outcome, err := t.server.propose(ctx, request.GetRequestId(), &logv1.Command{Body: &logv1.Command_PublishTopology{
-		PublishTopology: &logv1.PublishTopology{
-			ExpectedGeneration: request.GetExpectedGeneration(), Topology: request.GetTopology(), Force: request.GetForce(),
-		},
-	}})
+	draft := composedTopology(request.GetTopology())
+	if refusal := fsm.CheckDeclarations(draft); refusal != nil {
+		return nil, refusal
+	}
+	outcome, err := t.server.propose(ctx, request.GetRequestId(), fsm.PublishCommand(&logv1.PublishTopology{
+		ExpectedGeneration: request.GetExpectedGeneration(), Topology: draft, Force: request.GetForce(),
+	}))
 	if err != nil {
 		return nil, err
 	}

@@ -55,6 +55,8 @@ type Event struct {
 	//	*Event_InstanceChanged
 	//	*Event_AdapterChanged
 	//	*Event_DevicesRemoved
+	//	*Event_OriginChanged
+	//	*Event_PinChanged
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -299,6 +301,24 @@ func (x *Event) GetDevicesRemoved() *DevicesRemoved {
 	return nil
 }
 
+func (x *Event) GetOriginChanged() *OriginChange {
+	if x != nil {
+		if x, ok := x.Body.(*Event_OriginChanged); ok {
+			return x.OriginChanged
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetPinChanged() *Pin {
+	if x != nil {
+		if x, ok := x.Body.(*Event_PinChanged); ok {
+			return x.PinChanged
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -371,6 +391,15 @@ type Event_DevicesRemoved struct {
 	DevicesRemoved *DevicesRemoved `protobuf:"bytes,41,opt,name=devices_removed,json=devicesRemoved,proto3,oneof"`
 }
 
+type Event_OriginChanged struct {
+	OriginChanged *OriginChange `protobuf:"bytes,50,opt,name=origin_changed,json=originChanged,proto3,oneof"`
+}
+
+type Event_PinChanged struct {
+	// Without a digest where the pin was removed.
+	PinChanged *Pin `protobuf:"bytes,51,opt,name=pin_changed,json=pinChanged,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -404,6 +433,10 @@ func (*Event_InstanceChanged) isEvent_Body() {}
 func (*Event_AdapterChanged) isEvent_Body() {}
 
 func (*Event_DevicesRemoved) isEvent_Body() {}
+
+func (*Event_OriginChanged) isEvent_Body() {}
+
+func (*Event_PinChanged) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -811,7 +844,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xdc\v\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xd3\f\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -842,7 +875,10 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x1apartition_settings_changed\x18  \x01(\v2\x1d.quorate.v1.PartitionSettingsH\x00R\x18partitionSettingsChanged\x12G\n" +
 	"\x10instance_changed\x18! \x01(\v2\x1a.quorate.v1.InstanceChangeH\x00R\x0finstanceChanged\x12D\n" +
 	"\x0fadapter_changed\x18( \x01(\v2\x19.quorate.v1.AdapterChangeH\x00R\x0eadapterChanged\x12E\n" +
-	"\x0fdevices_removed\x18) \x01(\v2\x1a.quorate.v1.DevicesRemovedH\x00R\x0edevicesRemovedB\x06\n" +
+	"\x0fdevices_removed\x18) \x01(\v2\x1a.quorate.v1.DevicesRemovedH\x00R\x0edevicesRemoved\x12A\n" +
+	"\x0eorigin_changed\x182 \x01(\v2\x18.quorate.v1.OriginChangeH\x00R\roriginChanged\x122\n" +
+	"\vpin_changed\x183 \x01(\v2\x0f.quorate.v1.PinH\x00R\n" +
+	"pinChangedB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -917,8 +953,10 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*InstanceChange)(nil),        // 19: quorate.v1.InstanceChange
 	(*AdapterChange)(nil),         // 20: quorate.v1.AdapterChange
 	(*DevicesRemoved)(nil),        // 21: quorate.v1.DevicesRemoved
-	(*ResponseHeader)(nil),        // 22: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 23: quorate.v1.ReadOptions
+	(*OriginChange)(nil),          // 22: quorate.v1.OriginChange
+	(*Pin)(nil),                   // 23: quorate.v1.Pin
+	(*ResponseHeader)(nil),        // 24: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 25: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -941,20 +979,22 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	19, // 17: quorate.v1.Event.instance_changed:type_name -> quorate.v1.InstanceChange
 	20, // 18: quorate.v1.Event.adapter_changed:type_name -> quorate.v1.AdapterChange
 	21, // 19: quorate.v1.Event.devices_removed:type_name -> quorate.v1.DevicesRemoved
-	22, // 20: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 21: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	23, // 22: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	22, // 23: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 24: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 25: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 26: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 27: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 28: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	27, // [27:29] is the sub-list for method output_type
-	25, // [25:27] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	22, // 20: quorate.v1.Event.origin_changed:type_name -> quorate.v1.OriginChange
+	23, // 21: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
+	24, // 22: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 23: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	25, // 24: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	24, // 25: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 26: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 27: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 28: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 29: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 30: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	29, // [29:31] is the sub-list for method output_type
+	27, // [27:29] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -970,6 +1010,8 @@ func file_quorate_v1_event_proto_init() {
 	file_quorate_v1_lease_proto_init()
 	file_quorate_v1_maintenance_proto_init()
 	file_quorate_v1_options_proto_init()
+	file_quorate_v1_origin_proto_init()
+	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
 	file_quorate_v1_topology_proto_init()
@@ -991,6 +1033,8 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_InstanceChanged)(nil),
 		(*Event_AdapterChanged)(nil),
 		(*Event_DevicesRemoved)(nil),
+		(*Event_OriginChanged)(nil),
+		(*Event_PinChanged)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

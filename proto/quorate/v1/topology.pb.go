@@ -26,8 +26,12 @@ const (
 
 // Topology is the document that an operator publishes. The same names are its YAML and JSON form.
 type Topology struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sets          []*RedundantSet        `protobuf:"bytes,1,rep,name=sets,proto3" json:"sets,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Sets  []*RedundantSet        `protobuf:"bytes,1,rep,name=sets,proto3" json:"sets,omitempty"`
+	// The registry holds these, beside the origins that were registered by hand (docs/origins.md). Only an administrator may publish a change of
+	// origins or subtrees.
+	Origins       []*Origin  `protobuf:"bytes,2,rep,name=origins,proto3" json:"origins,omitempty"`
+	Subtrees      []*Subtree `protobuf:"bytes,3,rep,name=subtrees,proto3" json:"subtrees,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -65,6 +69,20 @@ func (*Topology) Descriptor() ([]byte, []int) {
 func (x *Topology) GetSets() []*RedundantSet {
 	if x != nil {
 		return x.Sets
+	}
+	return nil
+}
+
+func (x *Topology) GetOrigins() []*Origin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
+func (x *Topology) GetSubtrees() []*Subtree {
+	if x != nil {
+		return x.Subtrees
 	}
 	return nil
 }
@@ -1598,9 +1616,11 @@ var File_quorate_v1_topology_proto protoreflect.FileDescriptor
 const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/topology.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"8\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/origin_settings.proto\"\x97\x01\n" +
 	"\bTopology\x12,\n" +
-	"\x04sets\x18\x01 \x03(\v2\x18.quorate.v1.RedundantSetR\x04sets\"\xa5\x01\n" +
+	"\x04sets\x18\x01 \x03(\v2\x18.quorate.v1.RedundantSetR\x04sets\x12,\n" +
+	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12/\n" +
+	"\bsubtrees\x18\x03 \x03(\v2\x13.quorate.v1.SubtreeR\bsubtrees\"\xa5\x01\n" +
 	"\fRedundantSet\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12:\n" +
@@ -1771,62 +1791,66 @@ var file_quorate_v1_topology_proto_goTypes = []any{
 	(*DiffTopologyResponse)(nil),     // 20: quorate.v1.DiffTopologyResponse
 	(*RollbackTopologyRequest)(nil),  // 21: quorate.v1.RollbackTopologyRequest
 	(*RollbackTopologyResponse)(nil), // 22: quorate.v1.RollbackTopologyResponse
-	(*durationpb.Duration)(nil),      // 23: google.protobuf.Duration
-	(*Actor)(nil),                    // 24: quorate.v1.Actor
-	(*timestamppb.Timestamp)(nil),    // 25: google.protobuf.Timestamp
-	(*ReadOptions)(nil),              // 26: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),           // 27: quorate.v1.ResponseHeader
+	(*Origin)(nil),                   // 23: quorate.v1.Origin
+	(*Subtree)(nil),                  // 24: quorate.v1.Subtree
+	(*durationpb.Duration)(nil),      // 25: google.protobuf.Duration
+	(*Actor)(nil),                    // 26: quorate.v1.Actor
+	(*timestamppb.Timestamp)(nil),    // 27: google.protobuf.Timestamp
+	(*ReadOptions)(nil),              // 28: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),           // 29: quorate.v1.ResponseHeader
 }
 var file_quorate_v1_topology_proto_depIdxs = []int32{
 	1,  // 0: quorate.v1.Topology.sets:type_name -> quorate.v1.RedundantSet
-	2,  // 1: quorate.v1.RedundantSet.policies:type_name -> quorate.v1.RedundancyPolicies
-	4,  // 2: quorate.v1.RedundantSet.servers:type_name -> quorate.v1.RedundantServer
-	23, // 3: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
-	3,  // 4: quorate.v1.RedundancyPolicies.levels:type_name -> quorate.v1.BandLevel
-	0,  // 5: quorate.v1.Generation.topology:type_name -> quorate.v1.Topology
-	24, // 6: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
-	25, // 7: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
-	23, // 8: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
-	26, // 9: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	27, // 10: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 11: quorate.v1.GetTopologyResponse.generation:type_name -> quorate.v1.Generation
-	0,  // 12: quorate.v1.PlanTopologyRequest.topology:type_name -> quorate.v1.Topology
-	27, // 13: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 14: quorate.v1.PlanTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	14, // 15: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
-	11, // 16: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
-	2,  // 17: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
-	12, // 18: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
-	14, // 19: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
-	13, // 20: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
-	0,  // 21: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
-	27, // 22: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 23: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
-	26, // 24: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
-	27, // 25: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 26: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
-	26, // 27: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	27, // 28: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 29: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	27, // 30: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 31: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
-	7,  // 32: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
-	9,  // 33: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
-	15, // 34: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
-	17, // 35: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
-	19, // 36: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
-	21, // 37: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
-	8,  // 38: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
-	10, // 39: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
-	16, // 40: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
-	18, // 41: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
-	20, // 42: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
-	22, // 43: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
-	38, // [38:44] is the sub-list for method output_type
-	32, // [32:38] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	23, // 1: quorate.v1.Topology.origins:type_name -> quorate.v1.Origin
+	24, // 2: quorate.v1.Topology.subtrees:type_name -> quorate.v1.Subtree
+	2,  // 3: quorate.v1.RedundantSet.policies:type_name -> quorate.v1.RedundancyPolicies
+	4,  // 4: quorate.v1.RedundantSet.servers:type_name -> quorate.v1.RedundantServer
+	25, // 5: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
+	3,  // 6: quorate.v1.RedundancyPolicies.levels:type_name -> quorate.v1.BandLevel
+	0,  // 7: quorate.v1.Generation.topology:type_name -> quorate.v1.Topology
+	26, // 8: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
+	27, // 9: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
+	25, // 10: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
+	28, // 11: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	29, // 12: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 13: quorate.v1.GetTopologyResponse.generation:type_name -> quorate.v1.Generation
+	0,  // 14: quorate.v1.PlanTopologyRequest.topology:type_name -> quorate.v1.Topology
+	29, // 15: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 16: quorate.v1.PlanTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
+	14, // 17: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
+	11, // 18: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
+	2,  // 19: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
+	12, // 20: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
+	14, // 21: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
+	13, // 22: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
+	0,  // 23: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
+	29, // 24: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 25: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
+	28, // 26: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
+	29, // 27: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 28: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
+	28, // 29: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	29, // 30: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 31: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
+	29, // 32: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 33: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
+	7,  // 34: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
+	9,  // 35: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
+	15, // 36: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
+	17, // 37: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
+	19, // 38: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
+	21, // 39: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
+	8,  // 40: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
+	10, // 41: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
+	16, // 42: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
+	18, // 43: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
+	20, // 44: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
+	22, // 45: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
+	40, // [40:46] is the sub-list for method output_type
+	34, // [34:40] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_topology_proto_init() }
@@ -1836,6 +1860,7 @@ func file_quorate_v1_topology_proto_init() {
 	}
 	file_quorate_v1_header_proto_init()
 	file_quorate_v1_options_proto_init()
+	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_topology_proto_msgTypes[9].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[21].OneofWrappers = []any{}

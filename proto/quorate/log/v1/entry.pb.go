@@ -151,6 +151,12 @@ type Command struct {
 	//	*Command_ReportEdges
 	//	*Command_AdvanceSink
 	//	*Command_RemoveSink
+	//	*Command_RegisterOrigin
+	//	*Command_UpdateOrigin
+	//	*Command_SetOriginEnabled
+	//	*Command_UnregisterOrigin
+	//	*Command_PinFile
+	//	*Command_PublishWithOrigins
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -610,6 +616,60 @@ func (x *Command) GetRemoveSink() *RemoveSink {
 	return nil
 }
 
+func (x *Command) GetRegisterOrigin() *RegisterOrigin {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RegisterOrigin); ok {
+			return x.RegisterOrigin
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateOrigin() *UpdateOrigin {
+	if x != nil {
+		if x, ok := x.Body.(*Command_UpdateOrigin); ok {
+			return x.UpdateOrigin
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetOriginEnabled() *SetOriginEnabled {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetOriginEnabled); ok {
+			return x.SetOriginEnabled
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUnregisterOrigin() *UnregisterOrigin {
+	if x != nil {
+		if x, ok := x.Body.(*Command_UnregisterOrigin); ok {
+			return x.UnregisterOrigin
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPinFile() *PinFile {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PinFile); ok {
+			return x.PinFile
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPublishWithOrigins() *PublishWithOrigins {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PublishWithOrigins); ok {
+			return x.PublishWithOrigins
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -790,6 +850,30 @@ type Command_RemoveSink struct {
 	RemoveSink *RemoveSink `protobuf:"bytes,111,opt,name=remove_sink,json=removeSink,proto3,oneof"`
 }
 
+type Command_RegisterOrigin struct {
+	RegisterOrigin *RegisterOrigin `protobuf:"bytes,120,opt,name=register_origin,json=registerOrigin,proto3,oneof"`
+}
+
+type Command_UpdateOrigin struct {
+	UpdateOrigin *UpdateOrigin `protobuf:"bytes,121,opt,name=update_origin,json=updateOrigin,proto3,oneof"`
+}
+
+type Command_SetOriginEnabled struct {
+	SetOriginEnabled *SetOriginEnabled `protobuf:"bytes,122,opt,name=set_origin_enabled,json=setOriginEnabled,proto3,oneof"`
+}
+
+type Command_UnregisterOrigin struct {
+	UnregisterOrigin *UnregisterOrigin `protobuf:"bytes,123,opt,name=unregister_origin,json=unregisterOrigin,proto3,oneof"`
+}
+
+type Command_PinFile struct {
+	PinFile *PinFile `protobuf:"bytes,124,opt,name=pin_file,json=pinFile,proto3,oneof"`
+}
+
+type Command_PublishWithOrigins struct {
+	PublishWithOrigins *PublishWithOrigins `protobuf:"bytes,125,opt,name=publish_with_origins,json=publishWithOrigins,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -877,6 +961,18 @@ func (*Command_ReportEdges) isCommand_Body() {}
 func (*Command_AdvanceSink) isCommand_Body() {}
 
 func (*Command_RemoveSink) isCommand_Body() {}
+
+func (*Command_RegisterOrigin) isCommand_Body() {}
+
+func (*Command_UpdateOrigin) isCommand_Body() {}
+
+func (*Command_SetOriginEnabled) isCommand_Body() {}
+
+func (*Command_UnregisterOrigin) isCommand_Body() {}
+
+func (*Command_PinFile) isCommand_Body() {}
+
+func (*Command_PublishWithOrigins) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -1042,6 +1138,8 @@ func (*MarkDigest) Descriptor() ([]byte, []int) {
 	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{5}
 }
 
+// PublishTopology by itself takes no notice of origins and subtrees: a member older than they are
+// passes them from a client into the log, and applies the command without them.
 type PublishTopology struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ExpectedGeneration uint64                 `protobuf:"varint,1,opt,name=expected_generation,json=expectedGeneration,proto3" json:"expected_generation,omitempty"`
@@ -1111,6 +1209,51 @@ func (x *PublishTopology) GetForceSet() string {
 	return ""
 }
 
+// PublishWithOrigins is a publish whose origins and subtrees count.
+type PublishWithOrigins struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Publish       *PublishTopology       `protobuf:"bytes,1,opt,name=publish,proto3" json:"publish,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishWithOrigins) Reset() {
+	*x = PublishWithOrigins{}
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishWithOrigins) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishWithOrigins) ProtoMessage() {}
+
+func (x *PublishWithOrigins) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishWithOrigins.ProtoReflect.Descriptor instead.
+func (*PublishWithOrigins) Descriptor() ([]byte, []int) {
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PublishWithOrigins) GetPublish() *PublishTopology {
+	if x != nil {
+		return x.Publish
+	}
+	return nil
+}
+
 type RollbackTopology struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ExpectedGeneration uint64                 `protobuf:"varint,1,opt,name=expected_generation,json=expectedGeneration,proto3" json:"expected_generation,omitempty"`
@@ -1121,7 +1264,7 @@ type RollbackTopology struct {
 
 func (x *RollbackTopology) Reset() {
 	*x = RollbackTopology{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[7]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1276,7 @@ func (x *RollbackTopology) String() string {
 func (*RollbackTopology) ProtoMessage() {}
 
 func (x *RollbackTopology) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[7]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1289,7 @@ func (x *RollbackTopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTopology.ProtoReflect.Descriptor instead.
 func (*RollbackTopology) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{7}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RollbackTopology) GetExpectedGeneration() uint64 {
@@ -1173,7 +1316,7 @@ type AdoptGeneration struct {
 
 func (x *AdoptGeneration) Reset() {
 	*x = AdoptGeneration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1328,7 @@ func (x *AdoptGeneration) String() string {
 func (*AdoptGeneration) ProtoMessage() {}
 
 func (x *AdoptGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1341,7 @@ func (x *AdoptGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptGeneration.ProtoReflect.Descriptor instead.
 func (*AdoptGeneration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{8}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AdoptGeneration) GetMember() string {
@@ -1229,7 +1372,7 @@ type BeginLease struct {
 
 func (x *BeginLease) Reset() {
 	*x = BeginLease{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1384,7 @@ func (x *BeginLease) String() string {
 func (*BeginLease) ProtoMessage() {}
 
 func (x *BeginLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1397,7 @@ func (x *BeginLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLease.ProtoReflect.Descriptor instead.
 func (*BeginLease) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{9}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BeginLease) GetServer() string {
@@ -1297,7 +1440,7 @@ type EndLease struct {
 
 func (x *EndLease) Reset() {
 	*x = EndLease{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1452,7 @@ func (x *EndLease) String() string {
 func (*EndLease) ProtoMessage() {}
 
 func (x *EndLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1465,7 @@ func (x *EndLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLease.ProtoReflect.Descriptor instead.
 func (*EndLease) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{10}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EndLease) GetServer() string {
@@ -1365,7 +1508,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1520,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1533,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{11}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetMaintenance) GetServer() string {
@@ -1431,7 +1574,7 @@ type SyncMembers struct {
 
 func (x *SyncMembers) Reset() {
 	*x = SyncMembers{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1586,7 @@ func (x *SyncMembers) String() string {
 func (*SyncMembers) ProtoMessage() {}
 
 func (x *SyncMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1599,7 @@ func (x *SyncMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncMembers.ProtoReflect.Descriptor instead.
 func (*SyncMembers) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{12}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SyncMembers) GetMembers() []*SyncMembers_Member {
@@ -1478,7 +1621,7 @@ type SetGroupID struct {
 
 func (x *SetGroupID) Reset() {
 	*x = SetGroupID{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1633,7 @@ func (x *SetGroupID) String() string {
 func (*SetGroupID) ProtoMessage() {}
 
 func (x *SetGroupID) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1646,7 @@ func (x *SetGroupID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupID.ProtoReflect.Descriptor instead.
 func (*SetGroupID) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetGroupID) GetId() string {
@@ -1536,7 +1679,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1691,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1704,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{14}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AnnounceMember) GetId() string {
@@ -1624,7 +1767,7 @@ type AssignServing struct {
 
 func (x *AssignServing) Reset() {
 	*x = AssignServing{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1779,7 @@ func (x *AssignServing) String() string {
 func (*AssignServing) ProtoMessage() {}
 
 func (x *AssignServing) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1792,7 @@ func (x *AssignServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignServing.ProtoReflect.Descriptor instead.
 func (*AssignServing) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{15}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AssignServing) GetServer() string {
@@ -1699,7 +1842,7 @@ type ReleaseServing struct {
 
 func (x *ReleaseServing) Reset() {
 	*x = ReleaseServing{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1854,7 @@ func (x *ReleaseServing) String() string {
 func (*ReleaseServing) ProtoMessage() {}
 
 func (x *ReleaseServing) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1867,7 @@ func (x *ReleaseServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServing.ProtoReflect.Descriptor instead.
 func (*ReleaseServing) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{16}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReleaseServing) GetServer() string {
@@ -1751,7 +1894,7 @@ type RecordLevels struct {
 
 func (x *RecordLevels) Reset() {
 	*x = RecordLevels{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1906,7 @@ func (x *RecordLevels) String() string {
 func (*RecordLevels) ProtoMessage() {}
 
 func (x *RecordLevels) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1919,7 @@ func (x *RecordLevels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLevels.ProtoReflect.Descriptor instead.
 func (*RecordLevels) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{17}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecordLevels) GetChanges() []*v1.LevelChange {
@@ -1797,7 +1940,7 @@ type BeginApply struct {
 
 func (x *BeginApply) Reset() {
 	*x = BeginApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1952,7 @@ func (x *BeginApply) String() string {
 func (*BeginApply) ProtoMessage() {}
 
 func (x *BeginApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1965,7 @@ func (x *BeginApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginApply.ProtoReflect.Descriptor instead.
 func (*BeginApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{18}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BeginApply) GetServer() string {
@@ -1856,7 +1999,7 @@ type EndApply struct {
 
 func (x *EndApply) Reset() {
 	*x = EndApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +2011,7 @@ func (x *EndApply) String() string {
 func (*EndApply) ProtoMessage() {}
 
 func (x *EndApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +2024,7 @@ func (x *EndApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndApply.ProtoReflect.Descriptor instead.
 func (*EndApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{19}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndApply) GetServer() string {
@@ -1936,7 +2079,7 @@ type ResumeApply struct {
 
 func (x *ResumeApply) Reset() {
 	*x = ResumeApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +2091,7 @@ func (x *ResumeApply) String() string {
 func (*ResumeApply) ProtoMessage() {}
 
 func (x *ResumeApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2104,7 @@ func (x *ResumeApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeApply.ProtoReflect.Descriptor instead.
 func (*ResumeApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{20}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResumeApply) GetSet() string {
@@ -1986,7 +2129,7 @@ type SwapRoles struct {
 
 func (x *SwapRoles) Reset() {
 	*x = SwapRoles{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2141,7 @@ func (x *SwapRoles) String() string {
 func (*SwapRoles) ProtoMessage() {}
 
 func (x *SwapRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2154,7 @@ func (x *SwapRoles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRoles.ProtoReflect.Descriptor instead.
 func (*SwapRoles) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{21}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SwapRoles) GetSet() string {
@@ -2055,7 +2198,7 @@ type CreatePartitions struct {
 
 func (x *CreatePartitions) Reset() {
 	*x = CreatePartitions{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2210,7 @@ func (x *CreatePartitions) String() string {
 func (*CreatePartitions) ProtoMessage() {}
 
 func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2223,7 @@ func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitions.ProtoReflect.Descriptor instead.
 func (*CreatePartitions) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{22}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreatePartitions) GetIds() []string {
@@ -2125,7 +2268,7 @@ type SetPlacement struct {
 
 func (x *SetPlacement) Reset() {
 	*x = SetPlacement{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2280,7 @@ func (x *SetPlacement) String() string {
 func (*SetPlacement) ProtoMessage() {}
 
 func (x *SetPlacement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2293,7 @@ func (x *SetPlacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacement.ProtoReflect.Descriptor instead.
 func (*SetPlacement) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{23}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetPlacement) GetPartition() string {
@@ -2200,7 +2343,7 @@ type DeletePartition struct {
 
 func (x *DeletePartition) Reset() {
 	*x = DeletePartition{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2355,7 @@ func (x *DeletePartition) String() string {
 func (*DeletePartition) ProtoMessage() {}
 
 func (x *DeletePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2368,7 @@ func (x *DeletePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePartition.ProtoReflect.Descriptor instead.
 func (*DeletePartition) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{24}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeletePartition) GetPartition() string {
@@ -2273,7 +2416,7 @@ type BeginMigration struct {
 
 func (x *BeginMigration) Reset() {
 	*x = BeginMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2428,7 @@ func (x *BeginMigration) String() string {
 func (*BeginMigration) ProtoMessage() {}
 
 func (x *BeginMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2441,7 @@ func (x *BeginMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginMigration.ProtoReflect.Descriptor instead.
 func (*BeginMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{25}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BeginMigration) GetPartition() string {
@@ -2376,7 +2519,7 @@ type ReportMigration struct {
 
 func (x *ReportMigration) Reset() {
 	*x = ReportMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2531,7 @@ func (x *ReportMigration) String() string {
 func (*ReportMigration) ProtoMessage() {}
 
 func (x *ReportMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2544,7 @@ func (x *ReportMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMigration.ProtoReflect.Descriptor instead.
 func (*ReportMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{26}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReportMigration) GetPartition() string {
@@ -2444,7 +2587,7 @@ type CutoverMigration struct {
 
 func (x *CutoverMigration) Reset() {
 	*x = CutoverMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2599,7 @@ func (x *CutoverMigration) String() string {
 func (*CutoverMigration) ProtoMessage() {}
 
 func (x *CutoverMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2612,7 @@ func (x *CutoverMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutoverMigration.ProtoReflect.Descriptor instead.
 func (*CutoverMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{27}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CutoverMigration) GetPartition() string {
@@ -2514,7 +2657,7 @@ type CompleteMigration struct {
 
 func (x *CompleteMigration) Reset() {
 	*x = CompleteMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2669,7 @@ func (x *CompleteMigration) String() string {
 func (*CompleteMigration) ProtoMessage() {}
 
 func (x *CompleteMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2682,7 @@ func (x *CompleteMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMigration.ProtoReflect.Descriptor instead.
 func (*CompleteMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{28}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CompleteMigration) GetPartition() string {
@@ -2589,7 +2732,7 @@ type AbortMigration struct {
 
 func (x *AbortMigration) Reset() {
 	*x = AbortMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2744,7 @@ func (x *AbortMigration) String() string {
 func (*AbortMigration) ProtoMessage() {}
 
 func (x *AbortMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2757,7 @@ func (x *AbortMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortMigration.ProtoReflect.Descriptor instead.
 func (*AbortMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{29}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AbortMigration) GetPartition() string {
@@ -2655,7 +2798,7 @@ type SetPartitionSettings struct {
 
 func (x *SetPartitionSettings) Reset() {
 	*x = SetPartitionSettings{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2810,7 @@ func (x *SetPartitionSettings) String() string {
 func (*SetPartitionSettings) ProtoMessage() {}
 
 func (x *SetPartitionSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2823,7 @@ func (x *SetPartitionSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartitionSettings.ProtoReflect.Descriptor instead.
 func (*SetPartitionSettings) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{30}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetPartitionSettings) GetSettings() *v1.PartitionSettings {
@@ -2700,7 +2843,7 @@ type RegisterInstance struct {
 
 func (x *RegisterInstance) Reset() {
 	*x = RegisterInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2855,7 @@ func (x *RegisterInstance) String() string {
 func (*RegisterInstance) ProtoMessage() {}
 
 func (x *RegisterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2868,7 @@ func (x *RegisterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterInstance.ProtoReflect.Descriptor instead.
 func (*RegisterInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{31}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RegisterInstance) GetId() string {
@@ -2756,7 +2899,7 @@ type RemoveInstance struct {
 
 func (x *RemoveInstance) Reset() {
 	*x = RemoveInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +2911,7 @@ func (x *RemoveInstance) String() string {
 func (*RemoveInstance) ProtoMessage() {}
 
 func (x *RemoveInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +2924,7 @@ func (x *RemoveInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveInstance.ProtoReflect.Descriptor instead.
 func (*RemoveInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{32}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RemoveInstance) GetId() string {
@@ -2816,7 +2959,7 @@ type ForgetInstance struct {
 
 func (x *ForgetInstance) Reset() {
 	*x = ForgetInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2971,7 @@ func (x *ForgetInstance) String() string {
 func (*ForgetInstance) ProtoMessage() {}
 
 func (x *ForgetInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2984,7 @@ func (x *ForgetInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetInstance.ProtoReflect.Descriptor instead.
 func (*ForgetInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{33}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForgetInstance) GetId() string {
@@ -2869,7 +3012,7 @@ type SyncMembers_Member struct {
 
 func (x *SyncMembers_Member) Reset() {
 	*x = SyncMembers_Member{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3024,7 @@ func (x *SyncMembers_Member) String() string {
 func (*SyncMembers_Member) ProtoMessage() {}
 
 func (x *SyncMembers_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3037,7 @@ func (x *SyncMembers_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncMembers_Member.ProtoReflect.Descriptor instead.
 func (*SyncMembers_Member) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{12, 0}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *SyncMembers_Member) GetId() string {
@@ -2922,12 +3065,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xa8\x19\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe9\x1c\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -2984,7 +3127,13 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\freport_edges\x18m \x01(\v2\x1b.quorate.log.v1.ReportEdgesH\x00R\vreportEdges\x12@\n" +
 	"\fadvance_sink\x18n \x01(\v2\x1b.quorate.log.v1.AdvanceSinkH\x00R\vadvanceSink\x12=\n" +
 	"\vremove_sink\x18o \x01(\v2\x1a.quorate.log.v1.RemoveSinkH\x00R\n" +
-	"removeSinkB\x06\n" +
+	"removeSink\x12I\n" +
+	"\x0fregister_origin\x18x \x01(\v2\x1e.quorate.log.v1.RegisterOriginH\x00R\x0eregisterOrigin\x12C\n" +
+	"\rupdate_origin\x18y \x01(\v2\x1c.quorate.log.v1.UpdateOriginH\x00R\fupdateOrigin\x12P\n" +
+	"\x12set_origin_enabled\x18z \x01(\v2 .quorate.log.v1.SetOriginEnabledH\x00R\x10setOriginEnabled\x12O\n" +
+	"\x11unregister_origin\x18{ \x01(\v2 .quorate.log.v1.UnregisterOriginH\x00R\x10unregisterOrigin\x124\n" +
+	"\bpin_file\x18| \x01(\v2\x17.quorate.log.v1.PinFileH\x00R\apinFile\x12V\n" +
+	"\x14publish_with_origins\x18} \x01(\v2\".quorate.log.v1.PublishWithOriginsH\x00R\x12publishWithOriginsB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -2997,7 +3146,9 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x13expected_generation\x18\x01 \x01(\x04R\x12expectedGeneration\x120\n" +
 	"\btopology\x18\x02 \x01(\v2\x14.quorate.v1.TopologyR\btopology\x12\x14\n" +
 	"\x05force\x18\x03 \x01(\bR\x05force\x12\x1b\n" +
-	"\tforce_set\x18\x04 \x01(\tR\bforceSet\"S\n" +
+	"\tforce_set\x18\x04 \x01(\tR\bforceSet\"O\n" +
+	"\x12PublishWithOrigins\x129\n" +
+	"\apublish\x18\x01 \x01(\v2\x1f.quorate.log.v1.PublishTopologyR\apublish\"S\n" +
 	"\x10RollbackTopology\x12/\n" +
 	"\x13expected_generation\x18\x01 \x01(\x04R\x12expectedGeneration\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\"I\n" +
@@ -3154,7 +3305,7 @@ func file_quorate_log_v1_entry_proto_rawDescGZIP() []byte {
 	return file_quorate_log_v1_entry_proto_rawDescData
 }
 
-var file_quorate_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_quorate_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: quorate.log.v1.Entry
 	(*Command)(nil),               // 1: quorate.log.v1.Command
@@ -3163,115 +3314,128 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*Pulse)(nil),                 // 4: quorate.log.v1.Pulse
 	(*MarkDigest)(nil),            // 5: quorate.log.v1.MarkDigest
 	(*PublishTopology)(nil),       // 6: quorate.log.v1.PublishTopology
-	(*RollbackTopology)(nil),      // 7: quorate.log.v1.RollbackTopology
-	(*AdoptGeneration)(nil),       // 8: quorate.log.v1.AdoptGeneration
-	(*BeginLease)(nil),            // 9: quorate.log.v1.BeginLease
-	(*EndLease)(nil),              // 10: quorate.log.v1.EndLease
-	(*SetMaintenance)(nil),        // 11: quorate.log.v1.SetMaintenance
-	(*SyncMembers)(nil),           // 12: quorate.log.v1.SyncMembers
-	(*SetGroupID)(nil),            // 13: quorate.log.v1.SetGroupID
-	(*AnnounceMember)(nil),        // 14: quorate.log.v1.AnnounceMember
-	(*AssignServing)(nil),         // 15: quorate.log.v1.AssignServing
-	(*ReleaseServing)(nil),        // 16: quorate.log.v1.ReleaseServing
-	(*RecordLevels)(nil),          // 17: quorate.log.v1.RecordLevels
-	(*BeginApply)(nil),            // 18: quorate.log.v1.BeginApply
-	(*EndApply)(nil),              // 19: quorate.log.v1.EndApply
-	(*ResumeApply)(nil),           // 20: quorate.log.v1.ResumeApply
-	(*SwapRoles)(nil),             // 21: quorate.log.v1.SwapRoles
-	(*CreatePartitions)(nil),      // 22: quorate.log.v1.CreatePartitions
-	(*SetPlacement)(nil),          // 23: quorate.log.v1.SetPlacement
-	(*DeletePartition)(nil),       // 24: quorate.log.v1.DeletePartition
-	(*BeginMigration)(nil),        // 25: quorate.log.v1.BeginMigration
-	(*ReportMigration)(nil),       // 26: quorate.log.v1.ReportMigration
-	(*CutoverMigration)(nil),      // 27: quorate.log.v1.CutoverMigration
-	(*CompleteMigration)(nil),     // 28: quorate.log.v1.CompleteMigration
-	(*AbortMigration)(nil),        // 29: quorate.log.v1.AbortMigration
-	(*SetPartitionSettings)(nil),  // 30: quorate.log.v1.SetPartitionSettings
-	(*RegisterInstance)(nil),      // 31: quorate.log.v1.RegisterInstance
-	(*RemoveInstance)(nil),        // 32: quorate.log.v1.RemoveInstance
-	(*ForgetInstance)(nil),        // 33: quorate.log.v1.ForgetInstance
-	(*SyncMembers_Member)(nil),    // 34: quorate.log.v1.SyncMembers.Member
-	(*v1.Actor)(nil),              // 35: quorate.v1.Actor
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*PutAdapter)(nil),            // 37: quorate.log.v1.PutAdapter
-	(*RemoveAdapter)(nil),         // 38: quorate.log.v1.RemoveAdapter
-	(*RequestAudit)(nil),          // 39: quorate.log.v1.RequestAudit
-	(*SetAdapterHealth)(nil),      // 40: quorate.log.v1.SetAdapterHealth
-	(*ConfirmDevices)(nil),        // 41: quorate.log.v1.ConfirmDevices
-	(*AnswerAudit)(nil),           // 42: quorate.log.v1.AnswerAudit
-	(*RegisterDevices)(nil),       // 43: quorate.log.v1.RegisterDevices
-	(*RemoveDevices)(nil),         // 44: quorate.log.v1.RemoveDevices
-	(*PlanAbsence)(nil),           // 45: quorate.log.v1.PlanAbsence
-	(*ReportEdges)(nil),           // 46: quorate.log.v1.ReportEdges
-	(*AdvanceSink)(nil),           // 47: quorate.log.v1.AdvanceSink
-	(*RemoveSink)(nil),            // 48: quorate.log.v1.RemoveSink
-	(*v1.Topology)(nil),           // 49: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 50: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 52: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 53: quorate.v1.PartitionSettings
+	(*PublishWithOrigins)(nil),    // 7: quorate.log.v1.PublishWithOrigins
+	(*RollbackTopology)(nil),      // 8: quorate.log.v1.RollbackTopology
+	(*AdoptGeneration)(nil),       // 9: quorate.log.v1.AdoptGeneration
+	(*BeginLease)(nil),            // 10: quorate.log.v1.BeginLease
+	(*EndLease)(nil),              // 11: quorate.log.v1.EndLease
+	(*SetMaintenance)(nil),        // 12: quorate.log.v1.SetMaintenance
+	(*SyncMembers)(nil),           // 13: quorate.log.v1.SyncMembers
+	(*SetGroupID)(nil),            // 14: quorate.log.v1.SetGroupID
+	(*AnnounceMember)(nil),        // 15: quorate.log.v1.AnnounceMember
+	(*AssignServing)(nil),         // 16: quorate.log.v1.AssignServing
+	(*ReleaseServing)(nil),        // 17: quorate.log.v1.ReleaseServing
+	(*RecordLevels)(nil),          // 18: quorate.log.v1.RecordLevels
+	(*BeginApply)(nil),            // 19: quorate.log.v1.BeginApply
+	(*EndApply)(nil),              // 20: quorate.log.v1.EndApply
+	(*ResumeApply)(nil),           // 21: quorate.log.v1.ResumeApply
+	(*SwapRoles)(nil),             // 22: quorate.log.v1.SwapRoles
+	(*CreatePartitions)(nil),      // 23: quorate.log.v1.CreatePartitions
+	(*SetPlacement)(nil),          // 24: quorate.log.v1.SetPlacement
+	(*DeletePartition)(nil),       // 25: quorate.log.v1.DeletePartition
+	(*BeginMigration)(nil),        // 26: quorate.log.v1.BeginMigration
+	(*ReportMigration)(nil),       // 27: quorate.log.v1.ReportMigration
+	(*CutoverMigration)(nil),      // 28: quorate.log.v1.CutoverMigration
+	(*CompleteMigration)(nil),     // 29: quorate.log.v1.CompleteMigration
+	(*AbortMigration)(nil),        // 30: quorate.log.v1.AbortMigration
+	(*SetPartitionSettings)(nil),  // 31: quorate.log.v1.SetPartitionSettings
+	(*RegisterInstance)(nil),      // 32: quorate.log.v1.RegisterInstance
+	(*RemoveInstance)(nil),        // 33: quorate.log.v1.RemoveInstance
+	(*ForgetInstance)(nil),        // 34: quorate.log.v1.ForgetInstance
+	(*SyncMembers_Member)(nil),    // 35: quorate.log.v1.SyncMembers.Member
+	(*v1.Actor)(nil),              // 36: quorate.v1.Actor
+	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
+	(*PutAdapter)(nil),            // 38: quorate.log.v1.PutAdapter
+	(*RemoveAdapter)(nil),         // 39: quorate.log.v1.RemoveAdapter
+	(*RequestAudit)(nil),          // 40: quorate.log.v1.RequestAudit
+	(*SetAdapterHealth)(nil),      // 41: quorate.log.v1.SetAdapterHealth
+	(*ConfirmDevices)(nil),        // 42: quorate.log.v1.ConfirmDevices
+	(*AnswerAudit)(nil),           // 43: quorate.log.v1.AnswerAudit
+	(*RegisterDevices)(nil),       // 44: quorate.log.v1.RegisterDevices
+	(*RemoveDevices)(nil),         // 45: quorate.log.v1.RemoveDevices
+	(*PlanAbsence)(nil),           // 46: quorate.log.v1.PlanAbsence
+	(*ReportEdges)(nil),           // 47: quorate.log.v1.ReportEdges
+	(*AdvanceSink)(nil),           // 48: quorate.log.v1.AdvanceSink
+	(*RemoveSink)(nil),            // 49: quorate.log.v1.RemoveSink
+	(*RegisterOrigin)(nil),        // 50: quorate.log.v1.RegisterOrigin
+	(*UpdateOrigin)(nil),          // 51: quorate.log.v1.UpdateOrigin
+	(*SetOriginEnabled)(nil),      // 52: quorate.log.v1.SetOriginEnabled
+	(*UnregisterOrigin)(nil),      // 53: quorate.log.v1.UnregisterOrigin
+	(*PinFile)(nil),               // 54: quorate.log.v1.PinFile
+	(*v1.Topology)(nil),           // 55: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 56: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 57: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 58: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 59: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
-	35, // 1: quorate.log.v1.Command.actor:type_name -> quorate.v1.Actor
-	36, // 2: quorate.log.v1.Command.wall_time:type_name -> google.protobuf.Timestamp
+	36, // 1: quorate.log.v1.Command.actor:type_name -> quorate.v1.Actor
+	37, // 2: quorate.log.v1.Command.wall_time:type_name -> google.protobuf.Timestamp
 	2,  // 3: quorate.log.v1.Command.open_term:type_name -> quorate.log.v1.OpenTerm
 	3,  // 4: quorate.log.v1.Command.tick:type_name -> quorate.log.v1.Tick
 	4,  // 5: quorate.log.v1.Command.pulse:type_name -> quorate.log.v1.Pulse
 	5,  // 6: quorate.log.v1.Command.mark_digest:type_name -> quorate.log.v1.MarkDigest
 	6,  // 7: quorate.log.v1.Command.publish_topology:type_name -> quorate.log.v1.PublishTopology
-	7,  // 8: quorate.log.v1.Command.rollback_topology:type_name -> quorate.log.v1.RollbackTopology
-	8,  // 9: quorate.log.v1.Command.adopt_generation:type_name -> quorate.log.v1.AdoptGeneration
-	9,  // 10: quorate.log.v1.Command.begin_lease:type_name -> quorate.log.v1.BeginLease
-	10, // 11: quorate.log.v1.Command.end_lease:type_name -> quorate.log.v1.EndLease
-	11, // 12: quorate.log.v1.Command.set_maintenance:type_name -> quorate.log.v1.SetMaintenance
-	12, // 13: quorate.log.v1.Command.sync_members:type_name -> quorate.log.v1.SyncMembers
-	14, // 14: quorate.log.v1.Command.announce_member:type_name -> quorate.log.v1.AnnounceMember
-	13, // 15: quorate.log.v1.Command.set_group_id:type_name -> quorate.log.v1.SetGroupID
-	15, // 16: quorate.log.v1.Command.assign_serving:type_name -> quorate.log.v1.AssignServing
-	16, // 17: quorate.log.v1.Command.release_serving:type_name -> quorate.log.v1.ReleaseServing
-	17, // 18: quorate.log.v1.Command.record_levels:type_name -> quorate.log.v1.RecordLevels
-	18, // 19: quorate.log.v1.Command.begin_apply:type_name -> quorate.log.v1.BeginApply
-	19, // 20: quorate.log.v1.Command.end_apply:type_name -> quorate.log.v1.EndApply
-	20, // 21: quorate.log.v1.Command.resume_apply:type_name -> quorate.log.v1.ResumeApply
-	21, // 22: quorate.log.v1.Command.swap_roles:type_name -> quorate.log.v1.SwapRoles
-	22, // 23: quorate.log.v1.Command.create_partitions:type_name -> quorate.log.v1.CreatePartitions
-	23, // 24: quorate.log.v1.Command.set_placement:type_name -> quorate.log.v1.SetPlacement
-	24, // 25: quorate.log.v1.Command.delete_partition:type_name -> quorate.log.v1.DeletePartition
-	25, // 26: quorate.log.v1.Command.begin_migration:type_name -> quorate.log.v1.BeginMigration
-	26, // 27: quorate.log.v1.Command.report_migration:type_name -> quorate.log.v1.ReportMigration
-	27, // 28: quorate.log.v1.Command.cutover_migration:type_name -> quorate.log.v1.CutoverMigration
-	28, // 29: quorate.log.v1.Command.complete_migration:type_name -> quorate.log.v1.CompleteMigration
-	29, // 30: quorate.log.v1.Command.abort_migration:type_name -> quorate.log.v1.AbortMigration
-	30, // 31: quorate.log.v1.Command.set_partition_settings:type_name -> quorate.log.v1.SetPartitionSettings
-	31, // 32: quorate.log.v1.Command.register_instance:type_name -> quorate.log.v1.RegisterInstance
-	32, // 33: quorate.log.v1.Command.remove_instance:type_name -> quorate.log.v1.RemoveInstance
-	33, // 34: quorate.log.v1.Command.forget_instance:type_name -> quorate.log.v1.ForgetInstance
-	37, // 35: quorate.log.v1.Command.put_adapter:type_name -> quorate.log.v1.PutAdapter
-	38, // 36: quorate.log.v1.Command.remove_adapter:type_name -> quorate.log.v1.RemoveAdapter
-	39, // 37: quorate.log.v1.Command.request_audit:type_name -> quorate.log.v1.RequestAudit
-	40, // 38: quorate.log.v1.Command.set_adapter_health:type_name -> quorate.log.v1.SetAdapterHealth
-	41, // 39: quorate.log.v1.Command.confirm_devices:type_name -> quorate.log.v1.ConfirmDevices
-	42, // 40: quorate.log.v1.Command.answer_audit:type_name -> quorate.log.v1.AnswerAudit
-	43, // 41: quorate.log.v1.Command.register_devices:type_name -> quorate.log.v1.RegisterDevices
-	44, // 42: quorate.log.v1.Command.remove_devices:type_name -> quorate.log.v1.RemoveDevices
-	45, // 43: quorate.log.v1.Command.plan_absence:type_name -> quorate.log.v1.PlanAbsence
-	46, // 44: quorate.log.v1.Command.report_edges:type_name -> quorate.log.v1.ReportEdges
-	47, // 45: quorate.log.v1.Command.advance_sink:type_name -> quorate.log.v1.AdvanceSink
-	48, // 46: quorate.log.v1.Command.remove_sink:type_name -> quorate.log.v1.RemoveSink
-	49, // 47: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	36, // 48: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	34, // 49: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	50, // 50: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	51, // 51: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	51, // 52: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	52, // 53: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	53, // 54: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	8,  // 8: quorate.log.v1.Command.rollback_topology:type_name -> quorate.log.v1.RollbackTopology
+	9,  // 9: quorate.log.v1.Command.adopt_generation:type_name -> quorate.log.v1.AdoptGeneration
+	10, // 10: quorate.log.v1.Command.begin_lease:type_name -> quorate.log.v1.BeginLease
+	11, // 11: quorate.log.v1.Command.end_lease:type_name -> quorate.log.v1.EndLease
+	12, // 12: quorate.log.v1.Command.set_maintenance:type_name -> quorate.log.v1.SetMaintenance
+	13, // 13: quorate.log.v1.Command.sync_members:type_name -> quorate.log.v1.SyncMembers
+	15, // 14: quorate.log.v1.Command.announce_member:type_name -> quorate.log.v1.AnnounceMember
+	14, // 15: quorate.log.v1.Command.set_group_id:type_name -> quorate.log.v1.SetGroupID
+	16, // 16: quorate.log.v1.Command.assign_serving:type_name -> quorate.log.v1.AssignServing
+	17, // 17: quorate.log.v1.Command.release_serving:type_name -> quorate.log.v1.ReleaseServing
+	18, // 18: quorate.log.v1.Command.record_levels:type_name -> quorate.log.v1.RecordLevels
+	19, // 19: quorate.log.v1.Command.begin_apply:type_name -> quorate.log.v1.BeginApply
+	20, // 20: quorate.log.v1.Command.end_apply:type_name -> quorate.log.v1.EndApply
+	21, // 21: quorate.log.v1.Command.resume_apply:type_name -> quorate.log.v1.ResumeApply
+	22, // 22: quorate.log.v1.Command.swap_roles:type_name -> quorate.log.v1.SwapRoles
+	23, // 23: quorate.log.v1.Command.create_partitions:type_name -> quorate.log.v1.CreatePartitions
+	24, // 24: quorate.log.v1.Command.set_placement:type_name -> quorate.log.v1.SetPlacement
+	25, // 25: quorate.log.v1.Command.delete_partition:type_name -> quorate.log.v1.DeletePartition
+	26, // 26: quorate.log.v1.Command.begin_migration:type_name -> quorate.log.v1.BeginMigration
+	27, // 27: quorate.log.v1.Command.report_migration:type_name -> quorate.log.v1.ReportMigration
+	28, // 28: quorate.log.v1.Command.cutover_migration:type_name -> quorate.log.v1.CutoverMigration
+	29, // 29: quorate.log.v1.Command.complete_migration:type_name -> quorate.log.v1.CompleteMigration
+	30, // 30: quorate.log.v1.Command.abort_migration:type_name -> quorate.log.v1.AbortMigration
+	31, // 31: quorate.log.v1.Command.set_partition_settings:type_name -> quorate.log.v1.SetPartitionSettings
+	32, // 32: quorate.log.v1.Command.register_instance:type_name -> quorate.log.v1.RegisterInstance
+	33, // 33: quorate.log.v1.Command.remove_instance:type_name -> quorate.log.v1.RemoveInstance
+	34, // 34: quorate.log.v1.Command.forget_instance:type_name -> quorate.log.v1.ForgetInstance
+	38, // 35: quorate.log.v1.Command.put_adapter:type_name -> quorate.log.v1.PutAdapter
+	39, // 36: quorate.log.v1.Command.remove_adapter:type_name -> quorate.log.v1.RemoveAdapter
+	40, // 37: quorate.log.v1.Command.request_audit:type_name -> quorate.log.v1.RequestAudit
+	41, // 38: quorate.log.v1.Command.set_adapter_health:type_name -> quorate.log.v1.SetAdapterHealth
+	42, // 39: quorate.log.v1.Command.confirm_devices:type_name -> quorate.log.v1.ConfirmDevices
+	43, // 40: quorate.log.v1.Command.answer_audit:type_name -> quorate.log.v1.AnswerAudit
+	44, // 41: quorate.log.v1.Command.register_devices:type_name -> quorate.log.v1.RegisterDevices
+	45, // 42: quorate.log.v1.Command.remove_devices:type_name -> quorate.log.v1.RemoveDevices
+	46, // 43: quorate.log.v1.Command.plan_absence:type_name -> quorate.log.v1.PlanAbsence
+	47, // 44: quorate.log.v1.Command.report_edges:type_name -> quorate.log.v1.ReportEdges
+	48, // 45: quorate.log.v1.Command.advance_sink:type_name -> quorate.log.v1.AdvanceSink
+	49, // 46: quorate.log.v1.Command.remove_sink:type_name -> quorate.log.v1.RemoveSink
+	50, // 47: quorate.log.v1.Command.register_origin:type_name -> quorate.log.v1.RegisterOrigin
+	51, // 48: quorate.log.v1.Command.update_origin:type_name -> quorate.log.v1.UpdateOrigin
+	52, // 49: quorate.log.v1.Command.set_origin_enabled:type_name -> quorate.log.v1.SetOriginEnabled
+	53, // 50: quorate.log.v1.Command.unregister_origin:type_name -> quorate.log.v1.UnregisterOrigin
+	54, // 51: quorate.log.v1.Command.pin_file:type_name -> quorate.log.v1.PinFile
+	7,  // 52: quorate.log.v1.Command.publish_with_origins:type_name -> quorate.log.v1.PublishWithOrigins
+	55, // 53: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 54: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	37, // 55: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	35, // 56: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	56, // 57: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	57, // 58: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	57, // 59: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	58, // 60: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	59, // 61: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3280,6 +3444,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		return
 	}
 	file_quorate_log_v1_device_proto_init()
+	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_entry_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_OpenTerm)(nil),
 		(*Command_Tick)(nil),
@@ -3325,6 +3490,12 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_ReportEdges)(nil),
 		(*Command_AdvanceSink)(nil),
 		(*Command_RemoveSink)(nil),
+		(*Command_RegisterOrigin)(nil),
+		(*Command_UpdateOrigin)(nil),
+		(*Command_SetOriginEnabled)(nil),
+		(*Command_UnregisterOrigin)(nil),
+		(*Command_PinFile)(nil),
+		(*Command_PublishWithOrigins)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3332,7 +3503,7 @@ func file_quorate_log_v1_entry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_log_v1_entry_proto_rawDesc), len(file_quorate_log_v1_entry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

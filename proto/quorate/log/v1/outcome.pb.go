@@ -35,6 +35,8 @@ const (
 	Kind_KIND_UNSUPPORTED  Kind = 6
 	// Nothing was changed, and asking again helps.
 	Kind_KIND_UNAVAILABLE Kind = 7
+	// The actor's role is too low for what the command would change in this state.
+	Kind_KIND_DENIED Kind = 8
 )
 
 // Enum value maps for Kind.
@@ -48,6 +50,7 @@ var (
 		5: "KIND_EXHAUSTED",
 		6: "KIND_UNSUPPORTED",
 		7: "KIND_UNAVAILABLE",
+		8: "KIND_DENIED",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":  0,
@@ -58,6 +61,7 @@ var (
 		"KIND_EXHAUSTED":    5,
 		"KIND_UNSUPPORTED":  6,
 		"KIND_UNAVAILABLE":  7,
+		"KIND_DENIED":       8,
 	}
 )
 
@@ -630,7 +634,7 @@ const file_quorate_log_v1_outcome_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\"[\n" +
 	"\x0ePartitionMoved\x123\n" +
 	"\tpartition\x18\x01 \x01(\v2\x15.quorate.v1.PartitionR\tpartition\x12\x14\n" +
-	"\x05early\x18\x02 \x01(\bR\x05early*\xac\x01\n" +
+	"\x05early\x18\x02 \x01(\bR\x05early*\xbd\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_INVALID\x10\x01\x12\x12\n" +
@@ -639,7 +643,8 @@ const file_quorate_log_v1_outcome_proto_rawDesc = "" +
 	"\rKIND_CONFLICT\x10\x04\x12\x12\n" +
 	"\x0eKIND_EXHAUSTED\x10\x05\x12\x14\n" +
 	"\x10KIND_UNSUPPORTED\x10\x06\x12\x14\n" +
-	"\x10KIND_UNAVAILABLE\x10\aB$Z\"quorate/proto/quorate/log/v1;logv1b\x06proto3"
+	"\x10KIND_UNAVAILABLE\x10\a\x12\x0f\n" +
+	"\vKIND_DENIED\x10\bB$Z\"quorate/proto/quorate/log/v1;logv1b\x06proto3"
 
 var (
 	file_quorate_log_v1_outcome_proto_rawDescOnce sync.Once

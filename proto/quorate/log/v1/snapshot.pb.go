@@ -47,6 +47,9 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Devices
 	//	*SnapshotRecord_DeviceChanges
 	//	*SnapshotRecord_Sink
+	//	*SnapshotRecord_OriginsOfGroup
+	//	*SnapshotRecord_Origin
+	//	*SnapshotRecord_Pin
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -260,6 +263,33 @@ func (x *SnapshotRecord) GetSink() *v1.Sink {
 	return nil
 }
 
+func (x *SnapshotRecord) GetOriginsOfGroup() *OriginsRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_OriginsOfGroup); ok {
+			return x.OriginsOfGroup
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetOrigin() *v1.RegisteredOrigin {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Origin); ok {
+			return x.Origin
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetPin() *PinRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Pin); ok {
+			return x.Pin
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -340,6 +370,18 @@ type SnapshotRecord_Sink struct {
 	Sink *v1.Sink `protobuf:"bytes,19,opt,name=sink,proto3,oneof"`
 }
 
+type SnapshotRecord_OriginsOfGroup struct {
+	OriginsOfGroup *OriginsRecord `protobuf:"bytes,20,opt,name=origins_of_group,json=originsOfGroup,proto3,oneof"`
+}
+
+type SnapshotRecord_Origin struct {
+	Origin *v1.RegisteredOrigin `protobuf:"bytes,21,opt,name=origin,proto3,oneof"`
+}
+
+type SnapshotRecord_Pin struct {
+	Pin *PinRecord `protobuf:"bytes,22,opt,name=pin,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -377,6 +419,12 @@ func (*SnapshotRecord_Devices) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_DeviceChanges) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Sink) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_OriginsOfGroup) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Origin) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Pin) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -1070,7 +1118,8 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xf1\b\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xa3\n" +
+	"\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1095,7 +1144,10 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\aadapter\x18\x10 \x01(\v2\x1d.quorate.log.v1.AdapterRecordH\x00R\aadapter\x127\n" +
 	"\adevices\x18\x11 \x01(\v2\x1b.quorate.log.v1.DeviceBlockH\x00R\adevices\x12F\n" +
 	"\x0edevice_changes\x18\x12 \x01(\v2\x1d.quorate.log.v1.DeviceChangesH\x00R\rdeviceChanges\x12&\n" +
-	"\x04sink\x18\x13 \x01(\v2\x10.quorate.v1.SinkH\x00R\x04sinkB\x06\n" +
+	"\x04sink\x18\x13 \x01(\v2\x10.quorate.v1.SinkH\x00R\x04sink\x12I\n" +
+	"\x10origins_of_group\x18\x14 \x01(\v2\x1d.quorate.log.v1.OriginsRecordH\x00R\x0eoriginsOfGroup\x126\n" +
+	"\x06origin\x18\x15 \x01(\v2\x1c.quorate.v1.RegisteredOriginH\x00R\x06origin\x12-\n" +
+	"\x03pin\x18\x16 \x01(\v2\x19.quorate.log.v1.PinRecordH\x00R\x03pinB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1189,11 +1241,14 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*DeviceBlock)(nil),          // 18: quorate.log.v1.DeviceBlock
 	(*DeviceChanges)(nil),        // 19: quorate.log.v1.DeviceChanges
 	(*v1.Sink)(nil),              // 20: quorate.v1.Sink
-	(*Outcome)(nil),              // 21: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 22: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 23: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 24: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 25: quorate.v1.Instance
+	(*OriginsRecord)(nil),        // 21: quorate.log.v1.OriginsRecord
+	(*v1.RegisteredOrigin)(nil),  // 22: quorate.v1.RegisteredOrigin
+	(*PinRecord)(nil),            // 23: quorate.log.v1.PinRecord
+	(*Outcome)(nil),              // 24: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 25: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 26: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 27: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 28: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1215,20 +1270,23 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	18, // 16: quorate.log.v1.SnapshotRecord.devices:type_name -> quorate.log.v1.DeviceBlock
 	19, // 17: quorate.log.v1.SnapshotRecord.device_changes:type_name -> quorate.log.v1.DeviceChanges
 	20, // 18: quorate.log.v1.SnapshotRecord.sink:type_name -> quorate.v1.Sink
-	3,  // 19: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	21, // 20: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	22, // 21: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	23, // 22: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	24, // 23: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	24, // 24: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	24, // 25: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	24, // 26: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	25, // 27: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	21, // 19: quorate.log.v1.SnapshotRecord.origins_of_group:type_name -> quorate.log.v1.OriginsRecord
+	22, // 20: quorate.log.v1.SnapshotRecord.origin:type_name -> quorate.v1.RegisteredOrigin
+	23, // 21: quorate.log.v1.SnapshotRecord.pin:type_name -> quorate.log.v1.PinRecord
+	3,  // 22: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	24, // 23: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	25, // 24: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	26, // 25: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	27, // 26: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	27, // 27: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	27, // 28: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	27, // 29: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	28, // 30: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1237,6 +1295,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		return
 	}
 	file_quorate_log_v1_device_proto_init()
+	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_outcome_proto_init()
 	file_quorate_log_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
 		(*SnapshotRecord_Clock)(nil),
@@ -1258,6 +1317,9 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Devices)(nil),
 		(*SnapshotRecord_DeviceChanges)(nil),
 		(*SnapshotRecord_Sink)(nil),
+		(*SnapshotRecord_OriginsOfGroup)(nil),
+		(*SnapshotRecord_Origin)(nil),
+		(*SnapshotRecord_Pin)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
