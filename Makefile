@@ -10,6 +10,7 @@ PEERS   := bench/opcua
 BROWSER := admin/browser
 BROKERS := outbox/brokers
 ETCD    := bench/etcd/server
+S3      := origins/testbed/versitygw
 
 .PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
 
@@ -23,10 +24,10 @@ dev: build ## Run three members with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev $(ARGS)
 
 # .ci/test has the groups of packages, and how each is run.
-test: chromium mosquitto lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
+test: chromium mosquitto origin-servers lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
 	GO=$(GO) RACE=$(RACE) .ci/test
 
-race: lab-tools gcc ## Run only the tests in one process, under the race detector.
+race: origin-servers lab-tools gcc ## Run only the tests in one process, under the race detector.
 	GO=$(GO) RACE=1 .ci/test virtual realtime
 
 test-interop: $(INTEROP)/node_modules/.installed ## Let OPC UA clients of others talk to real members. ARGS=-update writes docs/compatibility.md.
@@ -50,6 +51,16 @@ chromium: ## Install the browser that the browser tests drive, if it is missing;
 # The MQTT broker that the tests of the outbox publish to.
 mosquitto:
 	@.ci/need mosquitto_passwd:mosquitto kcat:kcat
+
+# As root sshd wants its empty directory, which only the start of the machine's own service makes.
+.PHONY: origin-servers
+origin-servers: $(BIN)/versitygw ## Install and build the servers that the tests of origins start; as root, on Debian.
+	@PATH="$$PATH:/usr/sbin:/sbin" .ci/need sshd:openssh-server smbd:samba smbclient:smbclient fusermount3:fuse3
+	@[ "$$(id -u)" != 0 ] || mkdir -p -m 755 /run/sshd
+
+$(BIN)/versitygw: $(S3)/go.mod $(S3)/go.sum
+	$(GO) -C $(S3) build -o $(abspath $@) github.com/versity/versitygw/cmd/versitygw
+	touch $@
 
 # What jepsen/lab makes namespaces and disks with.
 lab-tools:
