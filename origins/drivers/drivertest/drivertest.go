@@ -43,6 +43,10 @@ type Subject struct {
 	// HidesSpecialFiles says that the server itself calls links out of the root, FIFOs and devices
 	// missing, so that the driver can't know that they are to be denied.
 	HidesSpecialFiles bool
+	// EmptySpecialFiles says that the server shows FIFOs and devices as empty files, as Samba does.
+	EmptySpecialFiles bool
+	// WindowsNames says that the storage has no names with characters that Windows forbids.
+	WindowsNames bool
 }
 
 // Run tests the subject. Each test has a driver of its own, and they run one after the other.

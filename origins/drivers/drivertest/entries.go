@@ -100,6 +100,9 @@ func names(s *suite) {
 		"it's", "[a]{b}(c)", "~$lock", ".hidden", "a..b", "-rf", "Größe.xml", "cafe\u0301", "配方", "🏭",
 		strings.Repeat("long", 50),
 	}
+	if s.WindowsNames {
+		all = slices.DeleteFunc(all, func(name string) bool { return strings.ContainsAny(name, `"*:<>?|`) })
+	}
 	for i, name := range all {
 		s.write("names/files/"+name, content(byte(i), 10+i))
 		s.write("names/dirs/"+name+"/in", nil)

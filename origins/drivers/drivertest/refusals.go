@@ -127,6 +127,16 @@ func specialFiles(s *suite) {
 	made, err := makeSpecial(s.file("special"))
 	s.must(err)
 	s.Logf("made %q", made)
+	if s.EmptySpecialFiles {
+		for _, name := range made {
+			if version := s.version("special/" + name); version.Size != 0 {
+				s.Errorf("%s has %d bytes to read", name, version.Size)
+			} else {
+				s.reads("special/"+name, version, 0, nil)
+			}
+		}
+		return
+	}
 	for _, name := range made {
 		s.must(os.Symlink(name, s.file("special/to-"+name)))
 		for _, path := range []string{"special/" + name, "special/to-" + name} {
