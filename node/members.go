@@ -77,13 +77,7 @@ func (n *Node) peer(id, address string) (peerv1.PeerServiceClient, error) {
 	return n.cfg.Transport.Peer(id, address)
 }
 
-func (n *Node) retainPeers() {
-	var ids []string
-	for _, s := range n.servers() {
-		ids = append(ids, string(s.ID))
-	}
-	n.cfg.Transport.Retain(ids)
-}
+func (n *Node) retainPeers() { n.cfg.Transport.Retain(n.MemberIDs()) }
 
 // self returns what this member says of itself.
 func (n *Node) self() *quoratev1.Member {

@@ -38,6 +38,8 @@ const (
 	peerMessageBytes = 8 << 20
 	// reconnectMax bounds the pause before a lost member is dialled again.
 	reconnectMax = time.Second
+	// pingInterval is the silence after which a member asks whether the other, of whom it awaits an answer, is still there.
+	pingInterval = 10 * time.Second
 )
 
 // One byte of the handshake says what a connection carries.
@@ -62,6 +64,7 @@ type NetTransport struct {
 	raftConns *stream
 	peerConns *stream
 	server    *grpc.Server
+	services  []service
 	tasks     sync.WaitGroup
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -81,7 +84,11 @@ type peerConn struct {
 	address string
 	conn    *grpc.ClientConn
 	client  peerv1.PeerServiceClient
+	// bulk is for the services of RegisterService. It connects when it is first used.
+	bulk *grpc.ClientConn
 }
+
+func (p *peerConn) close() error { return errors.Join(p.conn.Close(), p.bulk.Close()) }
 
 // Listen opens the raft port. Advertise is the HOST:PORT at which the other members reach it; empty means the listener's own. Creds nil means plain
 // text, which is for dev only; give a literal nil, not a nil pointer.
@@ -126,8 +133,12 @@ func (t *NetTransport) Start(host Host, timing Timing) error {
 		Stream: t.raftConns, MaxPool: pooledConnections, MaxRPCsInFlight: rpcsInFlight, Timeout: timing.RPC,
 		Logger: telemetry.HCLog(t.logger.With("component", "raft-net")), MsgpackUseNewTimeFormat: true,
 	})
-	t.server = grpc.NewServer(grpc.Creds(callers{last: &t.callers}), grpc.MaxRecvMsgSize(peerMessageBytes), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(handshakeTimeout))
+	t.server = grpc.NewServer(grpc.Creds(callers{last: &t.callers}), grpc.MaxRecvMsgSize(peerMessageBytes), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingInterval / 2, PermitWithoutStream: true}))
 	peerv1.RegisterPeerServiceServer(t.server, host)
+	for _, s := range t.services {
+		t.server.RegisterService(s.desc, s.implementation)
+	}
 	t.tasks.Go(func() {
 		if err := t.server.Serve(t.peerConns); err != nil && t.ctx.Err() == nil {
 			t.logger.Error("peer service ended", "error", err)
@@ -198,6 +209,14 @@ func (t *NetTransport) receive(conn net.Conn, kind byte) (err error) {
 
 // Peer implements Transport.
 func (t *NetTransport) Peer(id, target string) (peerv1.PeerServiceClient, error) {
+	p, err := t.peer(id, target)
+	if err != nil {
+		return nil, err
+	}
+	return p.client, nil
+}
+
+func (t *NetTransport) peer(id, target string) (*peerConn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -205,33 +224,40 @@ func (t *NetTransport) Peer(id, target string) (peerv1.PeerServiceClient, error)
 	}
 	if p, ok := t.peers[id]; ok {
 		if p.address == target {
-			return p.client, nil
+			return p, nil
 		}
 		delete(t.peers, id)
-		_ = p.conn.Close()
+		_ = p.close()
 	}
 	if len(t.peers) >= maxPeers {
 		return nil, fmt.Errorf("more than %d peers", maxPeers)
 	}
+	conn, err := t.newClient(id, target, grpc.WithStatsHandler(sentMark{}), grpc.WithUnaryInterceptor(markNotSent))
+	if err != nil {
+		return nil, err
+	}
+	bulk, err := t.newClient(id, target)
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	p := &peerConn{address: target, conn: conn, client: peerv1.NewPeerServiceClient(conn), bulk: bulk}
+	t.peers[id] = p
+	return p, nil
+}
+
+func (t *NetTransport) newClient(id, target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	// The connection is secured by dial, which also says what it carries; for gRPC it is a plain one.
-	conn, err := grpc.NewClient("passthrough:///"+target,
+	return grpc.NewClient("passthrough:///"+target, append(options,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return t.dial(ctx, id, target, streamPeer) }),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectMax},
 			MinConnectTimeout: handshakeTimeout,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(peerMessageBytes)),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(), grpc.WithIdleTimeout(0),
-		grpc.WithStatsHandler(sentMark{}), grpc.WithUnaryInterceptor(markNotSent),
-	)
-	if err != nil {
-		return nil, err
-	}
-	p := &peerConn{address: target, conn: conn, client: peerv1.NewPeerServiceClient(conn)}
-	t.peers[id] = p
-	return p.client, nil
+	)...)
 }
 
 // Retain implements Transport.
@@ -245,7 +271,7 @@ func (t *NetTransport) Retain(ids []string) {
 	for id, p := range t.peers {
 		if !keep[id] {
 			delete(t.peers, id)
-			_ = p.conn.Close()
+			_ = p.close()
 		}
 	}
 	for a, id := range t.ids {
@@ -273,7 +299,7 @@ func (t *NetTransport) Close() error {
 	}
 	t.cancel()
 	for _, p := range peers {
-		err = errors.Join(err, p.conn.Close())
+		err = errors.Join(err, p.close())
 	}
 	if network != nil {
 		network.CloseStreams()
