@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	"quorate/pki"
@@ -39,6 +40,9 @@ const (
 	// firstPause and maxPause are the waits between two rounds over all endpoints; each is twice the one before.
 	firstPause = 50 * time.Millisecond
 	maxPause   = 500 * time.Millisecond
+	// keepaliveTime and keepaliveTimeout find out a member that froze or vanished while a stream waits for it.
+	keepaliveTime    = 10 * time.Second
+	keepaliveTimeout = 5 * time.Second
 	// maxAnswerBytes bounds one answer. Members bound theirs at 2 MiB and one item (rpc.Limits).
 	maxAnswerBytes = 16 << 20
 )
@@ -68,6 +72,7 @@ func (o *options) connect() (*connection, error) {
 			grpc.WithTransportCredentials(transport),
 			grpc.WithNoProxy(),
 			grpc.WithDisableServiceConfig(),
+			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)))
 		if err != nil {
 			c.Close()
@@ -132,6 +137,8 @@ func (c *connection) Invoke(ctx context.Context, method string, request, reply a
 			failure.unknown = failure.unknown || changes
 			mayRepeat = !changes || failure.repeat != "" || isReport(request)
 		case notDone:
+			// The member has made its own rounds over the origins. Another may reach more, or have a copy.
+			mayRepeat = !originsAreSilent(err) || attempt < len(c.members)
 		}
 		at = (at + 1) % len(c.members)
 		round, complete := attempt/len(c.members), attempt%len(c.members) == 0
@@ -160,8 +167,13 @@ func (c *connection) attempt(ctx context.Context, member *grpc.ClientConn, metho
 		return false, err
 	}
 	if len(c.members) > 1 {
+		patience := attemptTimeout
+		if asksOrigins(request) {
+			// A member waits longer than that for an origin that hangs, and then has an answer.
+			patience = max(patience, c.timeout/2)
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
+		ctx, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
 	limit := left(ctx)
@@ -290,6 +302,9 @@ func repeatFlags(request any) string {
 	}
 	if e, ok := request.(interface{ GetExpectedEpoch() uint64 }); ok && e.GetExpectedEpoch() != 0 {
 		flags += fmt.Sprintf(" --expect-epoch %d", e.GetExpectedEpoch())
+	}
+	if e, ok := request.(*quoratev1.UpdateOriginRequest); ok {
+		flags += fmt.Sprintf(" --expect-revision %d", e.GetExpectedRevision())
 	}
 	return flags
 }

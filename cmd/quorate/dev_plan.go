@@ -175,7 +175,7 @@ func (p *devPlan) write() error {
 		files[m.configFile()] = m.document
 	}
 	for name, swapped := range map[string]bool{p.demoFile(): false, p.swappedFile(): true} {
-		document, err := formatTopology(p.topology(swapped), outputYAML)
+		document, err := formatDocument(p.topology(swapped), outputYAML)
 		if err != nil {
 			return err
 		}

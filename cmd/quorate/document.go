@@ -10,15 +10,17 @@ import (
 	"os"
 	"sort"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// maxDocumentBytes bounds a topology document before it is parsed. A member has a limit of its own, on the parsed form.
+// maxDocumentBytes bounds a document before it is parsed. A member has a limit of its own, on the parsed form.
 const maxDocumentBytes = 4 << 20
 
 // An error is one line that people read, however large the document is.
@@ -34,21 +36,9 @@ func readTopology(stdin io.Reader, name string) (*quoratev1.Topology, error) {
 	if name == "" {
 		return nil, errors.New("--file: missing; name a topology document, or - for standard input")
 	}
-	source := stdin
-	if name != "-" {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, fmt.Errorf("--file: %w", err)
-		}
-		defer closeQuietly(file)
-		source = file
-	}
-	raw, err := io.ReadAll(io.LimitReader(source, maxDocumentBytes+1))
+	raw, err := readDocument(stdin, "--file", name)
 	if err != nil {
-		return nil, fmt.Errorf("--file %s: %w", name, err)
-	}
-	if len(raw) > maxDocumentBytes {
-		return nil, fmt.Errorf("--file %s: longer than %d bytes", name, maxDocumentBytes)
+		return nil, err
 	}
 	topology, err := parseTopology(raw)
 	if err != nil {
@@ -57,37 +47,97 @@ func readTopology(stdin io.Reader, name string) (*quoratev1.Topology, error) {
 	return topology, nil
 }
 
-// parseTopology parses a document whose schema is the protobuf message. JSON is YAML too, so there is one way for both.
-// Keys are snake_case or lowerCamelCase, as protobuf's JSON form has it; any other key is an error that names it.
+// readDocument reads the file that a flag names or, for "-", standard input.
+func readDocument(stdin io.Reader, flag, name string) ([]byte, error) {
+	source := stdin
+	if name != "-" {
+		file, err := os.Open(name)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", flag, err)
+		}
+		defer closeQuietly(file)
+		source = file
+	}
+	raw, err := io.ReadAll(io.LimitReader(source, maxDocumentBytes+1))
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", flag, name, err)
+	}
+	if len(raw) > maxDocumentBytes {
+		return nil, fmt.Errorf("%s %s: longer than %d bytes", flag, name, maxDocumentBytes)
+	}
+	return raw, nil
+}
+
 func parseTopology(raw []byte) (*quoratev1.Topology, error) {
+	topology := &quoratev1.Topology{}
+	if _, err := parseDocument(raw, "topology", topology); err != nil {
+		return nil, err
+	}
+	return topology, nil
+}
+
+// parseDocument parses a document whose schema is the protobuf message, and returns its tree too. JSON is YAML too, so there is one way
+// for both. Keys are snake_case or lowerCamelCase, as protobuf's JSON form has it; any other key is an error that names it.
+func parseDocument(raw []byte, kind string, into proto.Message) (map[string]any, error) {
 	tree, err := input.ParseYAML(raw)
 	if err != nil {
 		return nil, fmt.Errorf("not a YAML or JSON document: %s", input.Clip(err.Error(), maxParserText))
 	}
 	if tree == nil {
-		return nil, errors.New("the topology document is empty")
+		return nil, fmt.Errorf("the %s document is empty", kind)
 	}
-	topology := &quoratev1.Topology{}
 	var problems []string
-	checkMessage("", tree, topology.ProtoReflect().Descriptor(), &problems)
+	checkMessage("", tree, into.ProtoReflect().Descriptor(), &problems)
 	if more := len(problems) - maxProblems; more > 0 {
 		problems = append(problems[:maxProblems], fmt.Sprintf("and %d more", more))
 	}
 	if len(problems) > 0 {
 		return nil, errors.New(strings.Join(problems, "; "))
 	}
+	fields, _ := tree.(map[string]any) // Anything else is among the problems.
+	if err := fillMessage(fields, into); err != nil {
+		return nil, fmt.Errorf("not a valid %s document: %w", kind, err)
+	}
+	return fields, nil
+}
+
+// fillMessage sets a message to a tree that has protobuf's JSON form.
+func fillMessage(tree map[string]any, into proto.Message) error {
 	asJSON, err := json.Marshal(tree)
 	if err != nil {
-		return nil, fmt.Errorf("not a topology document: %w", err)
+		return err
 	}
-	if err := protojson.Unmarshal(asJSON, topology); err != nil {
-		return nil, fmt.Errorf("not a topology document: %w", err)
+	return protojson.Unmarshal(asJSON, into)
+}
+
+// fieldOf returns the field that a key of a document names, or nil.
+func fieldOf(message protoreflect.MessageDescriptor, key string) protoreflect.FieldDescriptor {
+	if field := message.Fields().ByJSONName(key); field != nil {
+		return field
 	}
-	return topology, nil
+	return message.Fields().ByTextName(key)
+}
+
+func isDuration(field protoreflect.FieldDescriptor) bool {
+	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Duration"
+}
+
+// inSeconds writes a duration in the only form that protobuf's JSON has for it.
+func inSeconds(d time.Duration) string {
+	return fmt.Sprintf("%d.%09ds", d/time.Second, d%time.Second)
+}
+
+// checkDuration takes a duration as people write it, such as 5m, and returns it in seconds.
+func checkDuration(path string, value any, problems *[]string) string {
+	d, err := time.ParseDuration(fmt.Sprint(value))
+	if err != nil || d < 0 {
+		*problems = append(*problems, fmt.Sprintf("%s: must be a duration such as 500ms, 30s, 5m or 24h, got %s", path, input.Describe(value)))
+	}
+	return inSeconds(d)
 }
 
 // checkMessage compares the tree with the message's fields, so that every wrong key and value is named by its path. The
-// parser behind it would name one, by its place in a text that the user never saw.
+// parser behind it would name one, by its place in a text that the user never saw. Durations are rewritten as that parser wants them.
 func checkMessage(path string, tree any, message protoreflect.MessageDescriptor, problems *[]string) {
 	if tree == nil {
 		return
@@ -104,15 +154,14 @@ func checkMessage(path string, tree any, message protoreflect.MessageDescriptor,
 	sort.Strings(keys)
 	for _, key := range keys {
 		at := input.Path(path, input.Clip(key, input.MaxQuoted))
-		field := message.Fields().ByJSONName(key)
-		if field == nil {
-			field = message.Fields().ByTextName(key)
-		}
-		if field == nil {
+		switch field := fieldOf(message, key); {
+		case field == nil:
 			*problems = append(*problems, fmt.Sprintf("%s: unknown key, known are %s", at, knownKeys(message)))
-			continue
+		case isDuration(field) && fields[key] != nil:
+			fields[key] = checkDuration(at, fields[key], problems)
+		default:
+			checkField(at, fields[key], field, problems)
 		}
-		checkField(at, fields[key], field, problems)
 	}
 }
 
@@ -150,6 +199,10 @@ func checkValue(path string, value any, field protoreflect.FieldDescriptor, prob
 		if _, ok := value.(string); !ok {
 			*problems = append(*problems, fmt.Sprintf("%s: must be text, got %s", path, input.Describe(value)))
 		}
+	case protoreflect.BoolKind:
+		if _, ok := value.(bool); !ok {
+			*problems = append(*problems, fmt.Sprintf("%s: must be true or false, got %s", path, input.Describe(value)))
+		}
 	case protoreflect.Uint32Kind:
 		if n, ok := value.(int); !ok || n < 0 || n > math.MaxUint32 {
 			*problems = append(*problems, fmt.Sprintf("%s: must be a number from 0 to %d, got %s", path, uint32(math.MaxUint32), input.Describe(value)))
@@ -172,11 +225,11 @@ func knownKeys(message protoreflect.MessageDescriptor) string {
 	return strings.Join(names, ", ")
 }
 
-// formatTopology writes a topology as the document that readTopology reads, with the names that the schema has.
-func formatTopology(topology *quoratev1.Topology, format string) ([]byte, error) {
-	raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(topology)
+// formatDocument writes a message as the document that parseDocument reads, with the names that the schema has.
+func formatDocument(message proto.Message, format string) ([]byte, error) {
+	raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(message)
 	if err != nil {
-		return nil, fmt.Errorf("write the topology: %w", err)
+		return nil, fmt.Errorf("write the document: %w", err)
 	}
 	var text bytes.Buffer
 	if format != outputJSON {

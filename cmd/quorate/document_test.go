@@ -29,7 +29,7 @@ func TestParsesYAMLAndJSONAlike(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, format := range []string{outputYAML, outputJSON} {
-		document, err := formatTopology(fromYAML, format)
+		document, err := formatDocument(fromYAML, format)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,6 +61,9 @@ func TestDocumentErrorsNameTheField(t *testing.T) {
 		{"sets: [{id: a, id: b}]", `mapping key "id" already defined`},
 		{"sets: [{policies: {max_servers: -1}}]", "sets[0].policies.max_servers: must be a number from 0 to 4294967295, got -1"},
 		{"sets: [{policies: {max_servers: two}}]", "sets[0].policies.max_servers: must be a number"},
+		{"origins: [{enabled: yes}]", `origins[0].enabled: must be true or false, got the text "yes"`},
+		{"origins: [{health: {interval: 30}}]", "origins[0].health.interval: must be a duration such as 500ms, 30s, 5m or 24h, got 30"},
+		{"subtrees: [{max_stale: -1s}]", "subtrees[0].max_stale: must be a duration"},
 		{"sets: []\n---\nsets: []\n", "not a YAML or JSON document"},
 	} {
 		_, err := parseTopology([]byte(test.document))
@@ -107,13 +110,14 @@ func TestDocumentSizeIsBounded(t *testing.T) {
 func FuzzParseTopology(f *testing.F) {
 	f.Add([]byte(plantYAML))
 	f.Add([]byte(`{"sets":[{"id":"a","policies":{"maxServers":2}}]}`))
+	f.Add([]byte("{origins: [{enabled: false, health: {timeout: 1.5s}}], subtrees: [{path: /a, maxStale: 2h}]}"))
 	f.Add([]byte("a: &a [*a]"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		topology, err := parseTopology(raw)
 		if err != nil {
 			return
 		}
-		document, err := formatTopology(topology, outputYAML)
+		document, err := formatDocument(topology, outputYAML)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +132,7 @@ func FuzzParseTopology(f *testing.F) {
 }
 
 func TestFormatsAnAbsentTopology(t *testing.T) {
-	document, err := formatTopology((*quoratev1.Generation)(nil).GetTopology(), outputTable)
+	document, err := formatDocument((*quoratev1.Generation)(nil).GetTopology(), outputTable)
 	if err != nil || strings.TrimSpace(string(document)) != "{}" {
 		t.Errorf("%q, %v", document, err)
 	}

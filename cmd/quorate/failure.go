@@ -30,6 +30,11 @@ const (
 	exitPrecondition = 3
 )
 
+// unmetError is an answer which shows that things are not as the caller needs them.
+type unmetError struct{ what string }
+
+func (e *unmetError) Error() string { return e.what }
+
 // remoteError is a call that members refused, failed, or never answered.
 type remoteError struct {
 	// endpoint is the address that was asked last.
@@ -136,7 +141,8 @@ func exitCode(err error) int {
 	}
 	var rollout *stoppedRollout
 	var stopped *migration.Stopped
-	if errors.As(err, &rollout) || errors.As(err, &stopped) {
+	var unmet *unmetError
+	if errors.As(err, &rollout) || errors.As(err, &stopped) || errors.As(err, &unmet) {
 		return exitPrecondition
 	}
 	var remote *remoteError
@@ -165,7 +171,7 @@ func printFailure(w io.Writer, err error) {
 	if errors.Is(err, context.Canceled) && exitCode(err) == exitLocal {
 		text = "interrupted"
 	}
-	text = strings.Join(strings.Fields(text), " ")
+	text = strings.Join(strings.Fields(singleLine(text)), " ")
 	// There is nobody left to tell if this fails.
 	_, _ = fmt.Fprintln(w, "quorate: "+text)
 }

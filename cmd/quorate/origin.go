@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,8 +12,18 @@ import (
 func newOrigin(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "origin", Short: "Origins: storages that are read as one tree of files, whichever of them is down",
+		Long: `An origin is a directory, a share, a bucket or an SFTP server. All origins together are one tree of files, and a file that several
+of them hold is read from the best that answers. Commands that take an ID are about an origin; those that take a PATH, such as
+/recipes/today.xml, are about the tree.`,
+		Example: `  quorate origin register plant --type local --path /srv/plant --members m1
+  quorate origin ls -l /recipes
+  quorate origin get /firmware/plc-2.4.1.bin
+  quorate origin health`,
 		Args: cobra.ArbitraryArgs, RunE: noVerb,
 	}
+	cmd.AddCommand(newOriginRegister(o), newOriginUpdate(o), newOriginList(o), newOriginShow(o))
+	cmd.AddCommand(newOriginLs(o), newOriginStat(o), newOriginCat(o), newOriginGet(o), newOriginRoute(o), newOriginWatch(o))
+	cmd.AddCommand(newOriginHealth(o), newOriginCheck(o), newOriginVerify(o), newOriginPin(o), newOriginUnpin(o), newOriginPins(o))
 	cmd.AddCommand(newOriginSwitch(o, true), newOriginSwitch(o, false), newOriginUnregister(o))
 	return cmd
 }
@@ -80,7 +89,7 @@ func newOriginUnregister(o *options) *cobra.Command {
 	confirm := &confirmation{}
 	confirm.add(cmd)
 	cmd.RunE = o.withOrigins(func(ctx context.Context, c originClients, ids []string) error {
-		if err := confirm.ask(o, fmt.Sprintf("unregister origin %s and drop its cached files", strings.TrimSpace(singleLine(ids[0])))); err != nil {
+		if err := confirm.ask(o, fmt.Sprintf("unregister origin %s and drop its cached files", shownName(ids[0]))); err != nil {
 			return err
 		}
 		answer, err := c.UnregisterOrigin(ctx, &quoratev1.UnregisterOriginRequest{RequestId: o.newRequestID(), Id: ids[0]})
@@ -88,6 +97,53 @@ func newOriginUnregister(o *options) *cobra.Command {
 			return err
 		}
 		return o.show(answer, func(p *printer) { p.line("unregistered origin %s", ids[0]) })
+	})
+	return cmd
+}
+
+func newOriginList(o *options) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the origins, and the subtrees that have settings", Args: cobra.NoArgs}
+	read := addReadFlags(cmd)
+	cmd.RunE = o.withOrigins(func(ctx context.Context, c originClients, _ []string) error {
+		options, err := read.options()
+		if err != nil {
+			return err
+		}
+		answer, err := c.ListOrigins(ctx, &quoratev1.ListOriginsRequest{Read: options})
+		if err != nil {
+			return err
+		}
+		return o.show(answer, func(p *printer) {
+			printOrigins(p, answer.GetOrigins()...)
+			printSubtrees(p, answer.GetSubtrees())
+		})
+	})
+	return cmd
+}
+
+func newOriginShow(o *options) *cobra.Command {
+	cmd := o.originVerb("show", "Show all settings of an origin")
+	cmd.Example = `  quorate origin show plant
+  quorate origin show plant --document > plant.yaml   # to edit, for update -f or register -f`
+	read := addReadFlags(cmd)
+	document := cmd.Flags().Bool("document", false, "print only the settings, in the form that -f reads")
+	cmd.RunE = o.withOrigins(func(ctx context.Context, c originClients, ids []string) error {
+		options, err := read.options()
+		if err != nil {
+			return err
+		}
+		answer, err := c.GetOrigin(ctx, &quoratev1.GetOriginRequest{Read: options, Id: ids[0]})
+		if err != nil {
+			return err
+		}
+		if !*document {
+			return o.show(answer, func(p *printer) { printOrigin(p, answer.GetOrigin()) })
+		}
+		settings, err := formatDocument(answer.GetOrigin().GetOrigin(), o.output)
+		if err == nil {
+			_, err = o.std.out.Write(settings)
+		}
+		return err
 	})
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/mattn/go-isatty"
@@ -67,6 +68,7 @@ func (o *options) showPlain(value any, table func(*printer)) error {
 // writeDocument prints JSON in one stable form: protojson varies its white space on purpose, so that nobody relies on it.
 func writeDocument(w io.Writer, format string, raw []byte) error {
 	var text []byte
+	raw = escaped(raw)
 	if format == outputYAML {
 		converted, err := yaml.JSONToYAML(raw)
 		if err != nil {
@@ -83,6 +85,20 @@ func writeDocument(w io.Writer, format string, raw []byte) error {
 	}
 	_, err := w.Write(text)
 	return err
+}
+
+// escaped is the same JSON with escapes for the characters that steer a terminal or that YAML does not take as they are.
+func escaped(raw []byte) []byte {
+	out := make([]byte, 0, len(raw))
+	for _, r := range string(raw) {
+		// Those below a blank are escaped already, or are white space between values.
+		if r > '~' && steers(r) || r == 0xfffe || r == 0xffff {
+			out = fmt.Appendf(out, `\u%04x`, r)
+			continue
+		}
+		out = utf8.AppendRune(out, r)
+	}
+	return out
 }
 
 // say tells the user something on standard error. There is nobody left to tell if that fails.
@@ -180,10 +196,15 @@ func (c *columns) write(p *printer, rows [][]cell) {
 	}
 }
 
+// steers tells whether a character moves the cursor, or turns the direction of what follows.
+func steers(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
 // singleLine keeps control characters of foreign text off the terminal.
 func singleLine(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
+		if steers(r) {
 			return ' '
 		}
 		return r

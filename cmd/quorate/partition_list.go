@@ -142,7 +142,7 @@ func (l *partitionList) write(out *bytes.Buffer, page *quoratev1.ListPartitionsR
 		if err != nil {
 			return err
 		}
-		if err := l.writeItem(out, raw, l.count+i == 0); err != nil {
+		if err := l.o.writeItem(out, raw, l.count+i == 0); err != nil {
 			return err
 		}
 	}
@@ -168,8 +168,10 @@ func (l *partitionList) writeHeader(out *bytes.Buffer, header proto.Message) err
 	return nil
 }
 
-func (l *partitionList) writeItem(out *bytes.Buffer, raw []byte, first bool) error {
-	if l.o.output == outputYAML {
+// writeItem writes an element of a list that is printed as it comes.
+func (o *options) writeItem(out *bytes.Buffer, raw []byte, first bool) error {
+	raw = escaped(raw)
+	if o.output == outputYAML {
 		if first {
 			out.WriteByte('\n')
 		}

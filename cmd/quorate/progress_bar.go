@@ -22,11 +22,12 @@ type bar struct {
 }
 
 // newBar returns a bar for that much work; 0 is unknown. Hidden is for where it would be in the way.
-func (o *options) newBar(what string, total uint64, hidden bool) *bar {
+func (o *options) newBar(what string, total uint64, hidden bool, more ...progressbar.Option) *bar {
 	if hidden || !isTerminal(o.std.err) {
 		return &bar{}
 	}
-	return &bar{bar: drawnBar(o.std.err, what, total, progressbar.OptionShowCount(), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(barEvery)), began: time.Now()}
+	more = append(more, progressbar.OptionShowCount(), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(barEvery))
+	return &bar{bar: drawnBar(o.std.err, what, total, more...), began: time.Now()}
 }
 
 // drawnBar is a bar as all of this program look.

@@ -54,7 +54,7 @@ func (f *readFlags) options() (*quoratev1.ReadOptions, error) {
 
 // isRead tells whether a request changes nothing, so that it may be sent twice.
 func isRead(request any) bool {
-	if _, ok := request.(*quoratev1.PlanTopologyRequest); ok {
+	if _, ok := request.(*quoratev1.PlanTopologyRequest); ok || asksOrigins(request) {
 		return true
 	}
 	_, ok := request.(interface{ GetRead() *quoratev1.ReadOptions })

@@ -49,7 +49,7 @@ func newSnapshotInspect(o *options) *cobra.Command {
 		if state.CurrentGeneration() == nil {
 			return fmt.Errorf("--document: %s holds no topology", arguments[0])
 		}
-		raw, err := formatTopology(state.CurrentGeneration().GetTopology(), o.output)
+		raw, err := formatDocument(state.CurrentGeneration().GetTopology(), o.output)
 		if err != nil {
 			return err
 		}

@@ -63,6 +63,7 @@ type overview struct {
 	partitions partitionOverview
 	// adapters is nil where the member is too old to know of any.
 	adapters *quoratev1.ListAdaptersResponse
+	origins  originOverview
 }
 
 // lookAround asks for everything. What it asks for after the first answer is of the same moment or a later one.
@@ -73,6 +74,9 @@ func lookAround(ctx context.Context, group *connection, read *quoratev1.ReadOpti
 	// This need not be confirmed by a majority once more.
 	read = &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_LOCAL, MinRevision: s.GetHeader().GetRevision()}
 	if s.partitions, err = lookAtPartitions(ctx, group, read); err != nil {
+		return s, err
+	}
+	if s.origins, err = lookAtOrigins(ctx, group, read); err != nil {
 		return s, err
 	}
 	s.adapters, err = quoratev1.NewAdapterServiceClient(group).ListAdapters(ctx, &quoratev1.ListAdaptersRequest{Read: read})
@@ -87,16 +91,18 @@ func (s overview) MarshalJSON() ([]byte, error) {
 	header := s.GetHeader()
 	document := map[string]json.RawMessage{}
 	for name, answer := range map[string]proto.Message{
-		"members":     &quoratev1.ListMembersResponse{Header: header, Members: s.GetMembers()},
-		"topology":    &quoratev1.GetTopologyResponse{Header: header, Generation: s.GetGeneration()},
-		"applies":     &quoratev1.GetApplyStatusResponse{Header: header, Rollouts: s.GetRollouts()},
-		"serving":     &quoratev1.ListServingResponse{Header: header, Serving: s.GetServing()},
-		"leases":      &quoratev1.ListLeasesResponse{Header: header, Leases: s.GetLeases()},
-		"maintenance": &quoratev1.ListMaintenanceResponse{Header: header, Maintenance: s.GetMaintenance()},
-		"placements":  s.partitions.placements,
-		"migrations":  s.partitions.migrations,
-		"instances":   s.partitions.instances,
-		"adapters":    cmp.Or(s.adapters, &quoratev1.ListAdaptersResponse{}),
+		"members":      &quoratev1.ListMembersResponse{Header: header, Members: s.GetMembers()},
+		"topology":     &quoratev1.GetTopologyResponse{Header: header, Generation: s.GetGeneration()},
+		"applies":      &quoratev1.GetApplyStatusResponse{Header: header, Rollouts: s.GetRollouts()},
+		"serving":      &quoratev1.ListServingResponse{Header: header, Serving: s.GetServing()},
+		"leases":       &quoratev1.ListLeasesResponse{Header: header, Leases: s.GetLeases()},
+		"maintenance":  &quoratev1.ListMaintenanceResponse{Header: header, Maintenance: s.GetMaintenance()},
+		"placements":   s.partitions.placements,
+		"migrations":   s.partitions.migrations,
+		"instances":    s.partitions.instances,
+		"adapters":     cmp.Or(s.adapters, &quoratev1.ListAdaptersResponse{}),
+		"origins":      cmp.Or(s.origins.registry, &quoratev1.ListOriginsResponse{}),
+		"originHealth": cmp.Or(s.origins.health, &quoratev1.GetOriginHealthResponse{}),
 	} {
 		raw, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(answer)
 		if err != nil {
@@ -122,6 +128,7 @@ func (s overview) print(p *printer) {
 	}
 	s.partitions.print(p)
 	printDeviceStatus(p, s.adapters)
+	s.origins.print(p)
 }
 
 // printGroup prints the members as a group: who leads, who is missing.

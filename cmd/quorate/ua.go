@@ -341,7 +341,7 @@ func (o *options) showLine(row []cell, value any) error {
 		return fmt.Errorf("print %s: %w", row[0].text, err)
 	}
 	if o.output == outputJSON {
-		_, err = o.std.out.Write(append(raw, '\n'))
+		_, err = o.std.out.Write(append(escaped(raw), '\n'))
 		return err
 	}
 	if _, err := fmt.Fprintln(o.std.out, "---"); err != nil {
