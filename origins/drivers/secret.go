@@ -59,7 +59,7 @@ func lower(host string) string {
 }
 
 func splitAddress(address string) (host, port string) {
-	if host, port, err := net.SplitHostPort(address); err == nil {
+	if host, port, err := net.SplitHostPort(address); err == nil && strings.Trim(port, "0123456789") == "" {
 		return host, port
 	}
 	if strings.HasPrefix(address, "[") && strings.HasSuffix(address, "]") {
