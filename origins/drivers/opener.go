@@ -10,6 +10,9 @@ import (
 	"quorate/origins/driver"
 	"quorate/origins/drivers/local"
 	"quorate/origins/drivers/mounted"
+	"quorate/origins/drivers/s3"
+	"quorate/origins/drivers/sftp"
+	"quorate/origins/drivers/smb"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -39,6 +42,44 @@ func (o *Opener) Open(origin *quoratev1.Origin) (driver.Driver, error) {
 			return nil, err
 		}
 		return mounted.New(g.path, origin.GetNfs().GetMarker(), g)
+	case "s3":
+		return o.openS3(origin.GetS3())
+	case "sftp":
+		return o.openSFTP(origin.GetSftp())
+	case "smb":
+		return o.openSMB(origin.GetSmb())
 	}
 	return nil, fmt.Errorf("this member has no driver for the type %q", origin.GetType())
+}
+
+func (o *Opener) openS3(settings *quoratev1.S3Origin) (driver.Driver, error) {
+	address, port, err := endpointAddress(settings.GetEndpoint())
+	if err != nil {
+		return nil, err
+	}
+	secret, err := o.secret("s3.secretKeySecret", settings.GetSecretKeySecret(), address, port)
+	if err != nil {
+		return nil, err
+	}
+	return s3.New(settings, secret)
+}
+
+func (o *Opener) openSFTP(settings *quoratev1.SftpOrigin) (driver.Driver, error) {
+	field, name := "sftp.passwordSecret", settings.GetPasswordSecret()
+	if settings.GetKeySecret() != "" {
+		field, name = "sftp.keySecret", settings.GetKeySecret()
+	}
+	secret, err := o.secret(field, name, settings.GetAddress(), "22")
+	if err != nil {
+		return nil, err
+	}
+	return sftp.New(settings, secret)
+}
+
+func (o *Opener) openSMB(settings *quoratev1.SmbOrigin) (driver.Driver, error) {
+	secret, err := o.secret("smb.passwordSecret", settings.GetPasswordSecret(), settings.GetAddress(), "445")
+	if err != nil {
+		return nil, err
+	}
+	return smb.New(settings, secret)
 }
