@@ -95,6 +95,7 @@ type Channel struct {
 	corkedHere   bool
 	tokens       wire.Tokens
 	attached     any
+	requestSize  int
 	work         work
 
 	out outgoing
@@ -143,6 +144,10 @@ func (c *Channel) Attach(v any) { c.attached = v }
 
 // Attached returns what was attached last, nil if nothing was.
 func (c *Channel) Attached() any { return c.attached }
+
+// RequestSize is the length of the request on the wire, for a Handler that keeps requests and has to
+// bound their memory. It is for [Handler.Serve] only.
+func (c *Channel) RequestSize() int { return c.requestSize }
 
 // SetInUse says whether a session is bound to the channel. A connection that is
 // not in use makes room for new ones when all places are taken.

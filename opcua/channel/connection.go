@@ -360,6 +360,7 @@ func (c *Channel) handleRequest(requestID uint32, body []byte) error {
 		}
 	}
 	if err == nil {
+		c.requestSize = len(body)
 		c.server.handler.Serve(c, requestID, req)
 	} else {
 		c.refuse(requestID, err)

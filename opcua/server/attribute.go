@@ -9,7 +9,7 @@ import (
 // The Attribute service set (Part 4 §5.10).
 
 // read reads attributes. Values are always read from their source, so every MaxAge is satisfied.
-func (v *services) read(r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
+func (v *services) read(in scope, r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.NodesToRead)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -27,13 +27,16 @@ func (v *services) read(r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
 	results := make([]*ua.DataValue, len(block))
 	for i, n := range r.NodesToRead {
 		results[i] = &block[i]
-		v.space.Read(ctx, &block[i], space.KeyOf(n.NodeID), n.AttributeID, n.IndexRange, n.DataEncoding, r.TimestampsToReturn)
+		in.space.Read(ctx, &block[i], space.KeyOf(n.NodeID), n.AttributeID, n.IndexRange, n.DataEncoding, r.TimestampsToReturn)
+		if status := in.status(ua.StatusOK); isBad(status) {
+			block[i] = ua.DataValue{EncodingMask: ua.DataValueStatusCode, Status: status}
+		}
 	}
 	return &ua.ReadResponse{Results: results}, ua.StatusOK
 }
 
 // write writes values.
-func (v *services) write(s *session, r *ua.WriteRequest) (ua.Response, ua.StatusCode) {
+func (v *services) write(in scope, s *session, r *ua.WriteRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.NodesToWrite)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -44,13 +47,13 @@ func (v *services) write(s *session, r *ua.WriteRequest) (ua.Response, ua.Status
 	ctx := space.WriteContext{Now: v.engine.wall(), User: bound.identity}
 	results := make([]ua.StatusCode, len(r.NodesToWrite))
 	for i, w := range r.NodesToWrite {
-		results[i] = v.space.Write(ctx, space.KeyOf(w.NodeID), w.AttributeID, w.IndexRange, w.Value)
+		results[i] = in.status(in.space.Write(ctx, space.KeyOf(w.NodeID), w.AttributeID, w.IndexRange, w.Value))
 	}
 	return &ua.WriteResponse{Results: results}, ua.StatusOK
 }
 
 // historyRead says of every node that it has no history.
-func (v *services) historyRead(r *ua.HistoryReadRequest) (ua.Response, ua.StatusCode) {
+func (v *services) historyRead(in scope, r *ua.HistoryReadRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.NodesToRead)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -59,7 +62,7 @@ func (v *services) historyRead(r *ua.HistoryReadRequest) (ua.Response, ua.Status
 	}
 	results := make([]*ua.HistoryReadResult, len(r.NodesToRead))
 	for i, n := range r.NodesToRead {
-		results[i] = &ua.HistoryReadResult{StatusCode: v.noHistory(n.NodeID)}
+		results[i] = &ua.HistoryReadResult{StatusCode: in.status(noHistory(in.space, n.NodeID))}
 	}
 	return &ua.HistoryReadResponse{Results: results}, ua.StatusOK
 }
@@ -76,8 +79,8 @@ func (v *services) historyUpdate(r *ua.HistoryUpdateRequest) (ua.Response, ua.St
 	return &ua.HistoryUpdateResponse{Results: results}, ua.StatusOK
 }
 
-func (v *services) noHistory(node *ua.NodeID) ua.StatusCode {
-	if _, ok := v.space.Node(space.KeyOf(node)); !ok {
+func noHistory(sp *space.Space, node *ua.NodeID) ua.StatusCode {
+	if _, ok := sp.Node(space.KeyOf(node)); !ok {
 		return ua.StatusBadNodeIDUnknown
 	}
 	return ua.StatusBadHistoryOperationUnsupported

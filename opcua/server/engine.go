@@ -28,6 +28,7 @@ type secureChannel interface {
 	Crowded() bool
 	Attach(v any)
 	Attached() any
+	RequestSize() int
 	Yield()
 	Send(requestID uint32, resp ua.Response) error
 	Close(reason ua.StatusCode)

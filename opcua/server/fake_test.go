@@ -29,6 +29,7 @@ type fakeChannel struct {
 	discovery bool
 	inUse     atomic.Bool
 	crowded   bool
+	size      int // of each request
 
 	mu       sync.Mutex
 	gone     bool
@@ -69,6 +70,7 @@ func (c *fakeChannel) Attached() any {
 	defer c.mu.Unlock()
 	return c.attached
 }
+func (c *fakeChannel) RequestSize() int          { return c.size }
 func (c *fakeChannel) Yield()                    {}
 func (c *fakeChannel) DiscoveryOnly() bool       { return c.discovery }
 func (c *fakeChannel) ClientCertificate() []byte { return c.client }

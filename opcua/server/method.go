@@ -45,7 +45,7 @@ func (v *services) allMethods() map[space.Key]method {
 }
 
 // call calls methods, one after the other.
-func (v *services) call(s *session, r *ua.CallRequest) (ua.Response, ua.StatusCode) {
+func (v *services) call(in scope, s *session, r *ua.CallRequest) (ua.Response, ua.StatusCode) {
 	switch n := len(r.MethodsToCall); {
 	case n == 0:
 		return nil, ua.StatusBadNothingToDo
@@ -60,31 +60,51 @@ func (v *services) call(s *session, r *ua.CallRequest) (ua.Response, ua.StatusCo
 	defer cancel()
 	results := make([]*ua.CallMethodResult, len(r.MethodsToCall))
 	for i, m := range r.MethodsToCall {
-		results[i] = v.callOne(ctx, s, m)
+		results[i] = v.callOne(ctx, in, s, m)
 	}
 	return &ua.CallResponse{Results: results}, ua.StatusOK
 }
 
-func (v *services) callOne(ctx context.Context, s *session, m *ua.CallMethodRequest) *ua.CallMethodResult {
-	object, what := space.KeyOf(m.ObjectID), space.KeyOf(m.MethodID)
-	if _, ok := v.space.Node(object); !ok {
-		return &ua.CallMethodResult{StatusCode: ua.StatusBadNodeIDUnknown}
+// find returns a method of an object, or why it can't be called.
+func (v *services) find(ctx context.Context, in scope, s *session, object, what space.Key) (BranchMethod, ua.StatusCode) {
+	if in.view != nil {
+		if fn := in.view.Method(object, what); fn != nil {
+			return fn, ua.StatusOK
+		}
 	}
-	n, ok := v.space.Node(what)
+	if _, ok := in.space.Node(object); !ok {
+		return nil, ua.StatusBadNodeIDUnknown
+	}
+	n, ok := in.space.Node(what)
 	fn := v.methods[what]
 	switch {
-	case !ok || n.Class != ua.NodeClassMethod || !v.hasComponent(object, what):
-		return &ua.CallMethodResult{StatusCode: ua.StatusBadMethodInvalid}
+	case !ok || n.Class != ua.NodeClassMethod || !v.hasComponent(in.space, object, what):
+		return nil, ua.StatusBadMethodInvalid
 	case !n.Executable || fn == nil:
-		return &ua.CallMethodResult{StatusCode: ua.StatusBadNotExecutable}
+		return nil, ua.StatusBadNotExecutable
+	}
+	return func(args []*ua.Variant) (outputs []*ua.Variant, status ua.StatusCode) {
+		if ctx.Err() != nil {
+			return nil, ua.StatusBadTimeout
+		}
+		if in.wait == nil {
+			return fn(ctx, s, args)
+		}
+		in.wait(func() { outputs, status = fn(ctx, s, args) })
+		return outputs, status
+	}, ua.StatusOK
+}
+
+func (v *services) callOne(ctx context.Context, in scope, s *session, m *ua.CallMethodRequest) *ua.CallMethodResult {
+	what := space.KeyOf(m.MethodID)
+	fn, status := v.find(ctx, in, s, space.KeyOf(m.ObjectID), what)
+	if status = in.status(status); isBad(status) {
+		return &ua.CallMethodResult{StatusCode: status}
 	}
 	if status, each := v.checkArguments(what, m.InputArguments); status != ua.StatusOK {
 		return &ua.CallMethodResult{StatusCode: status, InputArgumentResults: each}
 	}
-	if ctx.Err() != nil {
-		return &ua.CallMethodResult{StatusCode: ua.StatusBadTimeout}
-	}
-	outputs, status := fn(ctx, s, m.InputArguments)
+	outputs, status := fn(m.InputArguments)
 	if status != ua.StatusOK {
 		outputs = nil
 	}
@@ -92,10 +112,10 @@ func (v *services) callOne(ctx context.Context, s *session, m *ua.CallMethodRequ
 }
 
 // hasComponent reports whether an object has a method. There may be any number of other components, but only methods count.
-func (v *services) hasComponent(object, what space.Key) bool {
+func (v *services) hasComponent(sp *space.Space, object, what space.Key) bool {
 	var at space.Position
 	for {
-		page, status := v.space.Browse(&ua.BrowseDescription{
+		page, status := sp.Browse(&ua.BrowseDescription{
 			NodeID: object.NodeID(), ReferenceTypeID: space.HasComponent.NodeID(), IncludeSubtypes: true, NodeClassMask: uint32(ua.NodeClassMethod),
 		}, at, v.limits.MaxReferencesPerNode)
 		if status != ua.StatusOK {

@@ -5,7 +5,8 @@
 // [Server.Shutdown].
 //
 // A request comes in on the goroutine that reads its connection and is answered on it, one service set per file. Nothing but
-// discovery is served without a session that was activated on the channel by which the request comes.
+// discovery is served without a session that was activated on the channel by which the request comes. Requests that
+// concern the [Branch] may take long, and are answered on a goroutine of their session (errand.go).
 //
 // Subscriptions have no goroutines. One schedule, on one goroutine, has the timers of all of them: of their publishing cycles,
 // of values that have to be sampled, and of the time-outs of sessions. A publisher per session holds its subscriptions
@@ -41,6 +42,9 @@ type Config struct {
 
 	// Space is the address space that is served.
 	Space *space.Space
+
+	// Branch is a part of it that is slow, and not the same for all users. Nil is none.
+	Branch Branch
 
 	// Offers, Certificate and Verify are as in channel.Config.
 	Offers      []channel.SecurityOffer
@@ -154,6 +158,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.services.shutdown()
 	err := s.channels.Shutdown(ctx)
 	s.services.shutdown() // Of sessions that came while the connections ended.
+	s.services.errands.running.Wait()
 	s.cancel()
 	s.running.Wait()
 	return err

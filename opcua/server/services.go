@@ -23,6 +23,7 @@ type services struct {
 	engine     *engine
 	sessions   *sessions
 	admission  admission
+	errands    errands
 	signing    chan struct{} // holds one for each connection that is at a signature
 	methods    map[space.Key]method
 	ctx        context.Context // ends with the server
@@ -44,6 +45,7 @@ func newServices(cfg Config, limits Limits) *services {
 	v.sessions = newSessions(&v.limits)
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.methods = v.allMethods()
+	v.errands.turn = make(chan struct{}, 1)
 	if n := cfg.ChannelLimits.MaxMessageSize; n > 0 {
 		v.maxRequest = uint32(n)
 	}
@@ -91,18 +93,32 @@ func (v *services) serve(ch secureChannel, requestID uint32, req ua.Request) {
 			status = ua.StatusBadUserAccessDenied
 		}
 	default:
-		resp, status = v.inSession(ch, h, req)
+		if resp, status = v.inSession(ch, requestID, h, req); status == answeredLater {
+			return
+		}
+	}
+	v.answer(ch, requestID, req, resp, status)
+}
+
+// answeredLater is what a request has in place of a status when it was made an errand.
+var answeredLater = ua.StatusGoodCompletesAsynchronously
+
+// answer sends the response to a request, or a fault unless the status is Good.
+func (v *services) answer(ch secureChannel, requestID uint32, req ua.Request, resp ua.Response, status ua.StatusCode) {
+	var handle uint32
+	if h := req.Header(); h != nil {
+		handle = h.RequestHandle
 	}
 	v.engine.counts.answered(serviceOf(req), status)
 	if status != ua.StatusOK {
 		resp = &ua.ServiceFault{}
 	}
-	resp.SetHeader(v.engine.header(h.RequestHandle, status))
+	resp.SetHeader(v.engine.header(handle, status))
 	v.send(ch, requestID, resp)
 }
 
 // inSession answers the requests that need a session.
-func (v *services) inSession(ch secureChannel, h *ua.RequestHeader, req ua.Request) (ua.Response, ua.StatusCode) {
+func (v *services) inSession(ch secureChannel, requestID uint32, h *ua.RequestHeader, req ua.Request) (ua.Response, ua.StatusCode) {
 	s, status := v.session(ch, h)
 	if r, closing := req.(*ua.CloseSessionRequest); closing && (status == ua.StatusOK || status == ua.StatusBadSessionNotActivated) {
 		return v.closeSession(s, r)
@@ -113,23 +129,31 @@ func (v *services) inSession(ch secureChannel, h *ua.RequestHeader, req ua.Reque
 	if !s.bound.Load().identity.allows(req) {
 		return nil, ua.StatusBadUserAccessDenied
 	}
+	if v.concernsBranch(s, req) {
+		return nil, v.startErrand(s, ch, requestID, req)
+	}
+	return v.dispatch(scope{space: v.space}, s, req)
+}
+
+// dispatch answers a request that the session may make.
+func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, ua.StatusCode) {
 	switch r := req.(type) {
 	case *ua.ReadRequest:
-		return v.read(r)
+		return v.read(in, r)
 	case *ua.WriteRequest:
-		return v.write(s, r)
+		return v.write(in, s, r)
 	case *ua.HistoryReadRequest:
-		return v.historyRead(r)
+		return v.historyRead(in, r)
 	case *ua.HistoryUpdateRequest:
 		return v.historyUpdate(r)
 	case *ua.CallRequest:
-		return v.call(s, r)
+		return v.call(in, s, r)
 	case *ua.BrowseRequest:
-		return v.browse(s, r)
+		return v.browse(in, s, r)
 	case *ua.BrowseNextRequest:
-		return v.browseNext(s, r)
+		return v.browseNext(in, s, r)
 	case *ua.TranslateBrowsePathsToNodeIDsRequest:
-		return v.translate(r)
+		return v.translate(in, r)
 	case *ua.RegisterNodesRequest:
 		return v.registerNodes(r)
 	case *ua.UnregisterNodesRequest:
@@ -147,7 +171,7 @@ func (v *services) inSession(ch secureChannel, h *ua.RequestHeader, req ua.Reque
 	case *ua.TransferSubscriptionsRequest:
 		return s.pub.transfer(r)
 	case *ua.CreateMonitoredItemsRequest:
-		return s.pub.createItems(r)
+		return v.createItems(s, r)
 	case *ua.ModifyMonitoredItemsRequest:
 		return s.pub.modifyItems(r)
 	case *ua.SetMonitoringModeRequest:

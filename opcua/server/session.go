@@ -49,9 +49,11 @@ type session struct {
 	certificate []byte // of the client
 	serverCert  []byte // the leaf that CreateSession gave to the client, which its signatures cover
 
-	mu     sync.Mutex // serialises ActivateSession and the use of continuation points
-	nonce  []byte     // the one that the client's next signature has to cover
+	mu    sync.Mutex // serialises ActivateSession
+	nonce []byte     // the one that the client's next signature has to cover
+
 	points continuations
+	stay   *stay // in the branch, nil before the first request of it; under errands.mu
 }
 
 // binding is a session's tie to a channel. It is never modified.

@@ -192,6 +192,9 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 	if !ok {
 		return nil, ua.StatusBadSessionClosed
 	}
+	if old != nil && old.identity != identity {
+		v.errands.end(s) // What one user has opened is not the next one's.
+	}
 	if left != nil {
 		s.pub.dropChannel(left)
 	}
@@ -227,6 +230,7 @@ func (v *services) close(s *session, subscriptions bool) {
 func (v *services) release(s *session, subscriptions bool) {
 	v.engine.schedule.stop(&s.timer)
 	s.pub.close(subscriptions)
+	v.errands.end(s)
 }
 
 // leafOf returns the first certificate of a chain in DER, or nil. A chain is certificates one after the other (Part 6 §6.2.6).

@@ -3,6 +3,8 @@ package server
 import (
 	"encoding/binary"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/gopcua/opcua/ua"
 
@@ -14,9 +16,11 @@ import (
 // continuations are the continuation points of a session (Part 4 §7.9).
 type continuations struct {
 	limit int
-	last  uint64
-	call  uint64          // counts the calls, to tell earlier points from those of the call that is under way
-	list  []*continuation // oldest first
+	calls atomic.Uint64 // counts the calls, to tell earlier points from those of the call that is under way
+
+	mu   sync.Mutex // a leaf: never held while a page is made
+	last uint64
+	list []*continuation // oldest first
 }
 
 // continuation is where a Browse stopped. It can be used once.
@@ -30,25 +34,25 @@ type continuation struct {
 
 // put keeps a place. Points of earlier calls make room for it; it returns nil if only points of this call are left.
 func (c *continuations) put(k *continuation) []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if len(c.list) == c.limit {
-		if c.list[0].call == c.call {
+		if c.list[0].call == k.call {
 			return nil
 		}
 		c.list = slices.Delete(c.list, 0, 1)
 	}
 	c.last++
-	k.id, k.call = c.last, c.call
+	k.id = c.last
 	c.list = append(c.list, k)
 	return binary.BigEndian.AppendUint64(nil, k.id)
 }
 
 // take removes and returns the place of a point, or nil.
 func (c *continuations) take(point []byte) *continuation {
-	if len(point) != 8 {
-		return nil
-	}
-	id := binary.BigEndian.Uint64(point)
-	i := slices.IndexFunc(c.list, func(k *continuation) bool { return k.id == id })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := c.index(point)
 	if i < 0 {
 		return nil
 	}
@@ -57,7 +61,26 @@ func (c *continuations) take(point []byte) *continuation {
 	return k
 }
 
-func (v *services) browse(s *session, r *ua.BrowseRequest) (ua.Response, ua.StatusCode) {
+// node returns the node that a point is of, or nil.
+func (c *continuations) node(point []byte) *ua.NodeID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i := c.index(point); i >= 0 {
+		return c.list[i].what.NodeID
+	}
+	return nil
+}
+
+// index returns where a point is in the list, or -1. mu is held.
+func (c *continuations) index(point []byte) int {
+	if len(point) != 8 {
+		return -1
+	}
+	id := binary.BigEndian.Uint64(point)
+	return slices.IndexFunc(c.list, func(k *continuation) bool { return k.id == id })
+}
+
+func (v *services) browse(in scope, s *session, r *ua.BrowseRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.NodesToBrowse)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -68,24 +91,20 @@ func (v *services) browse(s *session, r *ua.BrowseRequest) (ua.Response, ua.Stat
 	if r.RequestedMaxReferencesPerNode > 0 {
 		most = int(min(uint32(most), r.RequestedMaxReferencesPerNode))
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.points.call++
+	call := s.points.calls.Add(1)
 	budget := v.limits.MaxScanPerCall
 	results := make([]*ua.BrowseResult, len(r.NodesToBrowse))
 	for i, d := range r.NodesToBrowse {
-		results[i] = v.page(s, &continuation{what: d, max: most}, &budget)
+		results[i] = s.page(in, &continuation{call: call, what: d, max: most}, &budget)
 	}
 	return &ua.BrowseResponse{Results: results}, ua.StatusOK
 }
 
-func (v *services) browseNext(s *session, r *ua.BrowseNextRequest) (ua.Response, ua.StatusCode) {
+func (v *services) browseNext(in scope, s *session, r *ua.BrowseNextRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.ContinuationPoints)); status != ua.StatusOK {
 		return nil, status
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.points.call++
+	call := s.points.calls.Add(1)
 	budget := v.limits.MaxScanPerCall
 	results := make([]*ua.BrowseResult, len(r.ContinuationPoints))
 	for i, point := range r.ContinuationPoints {
@@ -96,24 +115,26 @@ func (v *services) browseNext(s *session, r *ua.BrowseNextRequest) (ua.Response,
 		case r.ReleaseContinuationPoints:
 			results[i] = &ua.BrowseResult{}
 		default:
-			results[i] = v.page(s, k, &budget)
+			k.call = call
+			results[i] = s.page(in, k, &budget)
 		}
 	}
 	return &ua.BrowseNextResponse{Results: results}, ua.StatusOK
 }
 
 // page browses one node from where k stands, and keeps the place where it stops. What the budget does not reach is for the next
-// call. The session's lock is held.
-func (v *services) page(s *session, k *continuation, budget *int) *ua.BrowseResult {
+// call.
+func (s *session) page(in scope, k *continuation, budget *int) *ua.BrowseResult {
 	page := space.Page{More: true, Next: k.at}
+	status := ua.StatusOK
 	if *budget > 0 {
-		var status ua.StatusCode
-		if page, status = v.space.Browse(k.what, k.at, k.max); status != ua.StatusOK {
+		page, status = in.space.Browse(k.what, k.at, k.max)
+		if status = in.status(status); isBad(status) {
 			return &ua.BrowseResult{StatusCode: status}
 		}
 		*budget -= page.Scanned
 	}
-	result := &ua.BrowseResult{References: page.References}
+	result := &ua.BrowseResult{StatusCode: status, References: page.References}
 	if page.More {
 		k.at = page.Next
 		if result.ContinuationPoint = s.points.put(k); result.ContinuationPoint == nil {
@@ -123,14 +144,17 @@ func (v *services) page(s *session, k *continuation, budget *int) *ua.BrowseResu
 	return result
 }
 
-func (v *services) translate(r *ua.TranslateBrowsePathsToNodeIDsRequest) (ua.Response, ua.StatusCode) {
+func (v *services) translate(in scope, r *ua.TranslateBrowsePathsToNodeIDsRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.BrowsePaths)); status != ua.StatusOK {
 		return nil, status
 	}
 	budget := v.limits.MaxScanPerCall
 	results := make([]*ua.BrowsePathResult, len(r.BrowsePaths))
 	for i, p := range r.BrowsePaths {
-		targets, status := v.space.TranslateWithin(space.KeyOf(p.StartingNode), p.RelativePath, &budget)
+		targets, status := in.space.TranslateWithin(space.KeyOf(p.StartingNode), p.RelativePath, &budget)
+		if failure := in.status(ua.StatusOK); isBad(failure) {
+			targets, status = nil, failure
+		}
 		results[i] = &ua.BrowsePathResult{StatusCode: status, Targets: targets}
 	}
 	return &ua.TranslateBrowsePathsToNodeIDsResponse{Results: results}, ua.StatusOK

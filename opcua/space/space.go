@@ -14,9 +14,9 @@ const NamespaceUA = "http://opcfoundation.org/UA/"
 type Space struct {
 	namespaces []string
 	sources    []Source
-	watchers   watchers
+	watchers   *watchers
 	subscribed []atomic.Int64 // subscriptions by namespace
-	writing    sync.Mutex     // held while a value is written; the outermost of all locks
+	writing    *sync.Mutex    // held while a value is written; the outermost of all locks
 }
 
 // New returns the space of the sources, in the order of precedence. The namespace array begins with NamespaceUA, and
@@ -35,7 +35,19 @@ func New(namespaces []string, sources ...Source) (*Space, error) {
 			return nil, fmt.Errorf("space: sources[%d] is nil", i)
 		}
 	}
-	return &Space{namespaces: slices.Clone(namespaces), sources: slices.Clone(sources), subscribed: make([]atomic.Int64, len(namespaces)+1)}, nil
+	return &Space{
+		namespaces: slices.Clone(namespaces), sources: slices.Clone(sources),
+		watchers: new(watchers), subscribed: make([]atomic.Int64, len(namespaces)+1), writing: new(sync.Mutex),
+	}, nil
+}
+
+// With returns the same space with more sources behind its own, for nodes that only one request may
+// see. They are asked with no lock held, and by none but who uses the result. A Position of the
+// space is good in the result too.
+func (s *Space) With(sources ...Source) *Space {
+	wider := *s
+	wider.sources = slices.Concat(s.sources, sources)
+	return &wider
 }
 
 // Namespaces returns the namespace array. It must not be modified.

@@ -1,0 +1,157 @@
+package server
+
+import (
+	"context"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gopcua/opcua/ua"
+)
+
+// Limits of errands, the requests that concern the Branch. Bytes are those on the wire.
+const (
+	// errandTimeout is how long one may take from its arrival, unless its client says less.
+	errandTimeout = time.Minute
+	// minErrandBytes is what the smallest one counts as, so that a session has 64 at most.
+	minErrandBytes = 8 << 10
+	// maxSessionErrandBytes bounds those of a session that are not answered yet.
+	maxSessionErrandBytes = 512 << 10
+	// maxErrandBytes bounds those of all sessions.
+	maxErrandBytes = 8 << 20
+	// maxErrandSessions bounds the sessions that have any, and so the goroutines and the responses
+	// that are being made.
+	maxErrandSessions = 256
+)
+
+// errand is a request that waits for its answer.
+type errand struct {
+	ch       secureChannel
+	id       uint32
+	req      ua.Request
+	bytes    int
+	deadline time.Time
+}
+
+// stay is the time of one user of a session in the branch.
+type stay struct {
+	visit  Visit
+	ctx    context.Context // ends with the stay
+	cancel context.CancelFunc
+
+	// Under errands.mu.
+	queue []errand // the first is under way; a goroutine works while there are any
+	bytes int
+	ended bool
+}
+
+// errands is what the errands of all sessions share.
+type errands struct {
+	turn    chan struct{} // held by the one that may use a processor
+	running sync.WaitGroup
+
+	mu       sync.Mutex // held for moments
+	bytes    int
+	sessions int
+}
+
+// startErrand queues a request and returns answeredLater, or says why not.
+func (v *services) startErrand(s *session, ch secureChannel, requestID uint32, req ua.Request) ua.StatusCode {
+	limit := errandTimeout
+	if hint := time.Duration(req.Header().TimeoutHint) * time.Millisecond; hint > 0 {
+		limit = min(limit, hint)
+	}
+	e := errand{ch: ch, id: requestID, req: req, bytes: max(ch.RequestSize(), minErrandBytes), deadline: time.Now().Add(limit)}
+	all := &v.errands
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if s.gone.Load() || v.ctx.Err() != nil {
+		return ua.StatusBadSessionClosed
+	}
+	if s.stay == nil {
+		s.stay = &stay{visit: v.cfg.Branch.Enter(s.bound.Load().identity)}
+		s.stay.ctx, s.stay.cancel = context.WithCancel(v.ctx)
+	}
+	st := s.stay
+	switch {
+	case e.bytes > maxSessionErrandBytes:
+		return ua.StatusBadRequestTooLarge
+	case st.bytes+e.bytes > maxSessionErrandBytes:
+		return ua.StatusBadTooManyOperations
+	case all.bytes+e.bytes > maxErrandBytes, len(st.queue) == 0 && all.sessions == maxErrandSessions:
+		return ua.StatusBadResourceUnavailable
+	}
+	st.bytes, all.bytes = st.bytes+e.bytes, all.bytes+e.bytes
+	if st.queue = append(st.queue, e); len(st.queue) == 1 {
+		all.sessions++
+		all.running.Go(func() {
+			for next, more := e, true; more; next, more = all.done(st) {
+				v.runErrand(s, st, next)
+			}
+		})
+	}
+	return answeredLater
+}
+
+// done forgets the first errand of a stay, and returns the next if there is one.
+func (all *errands) done(st *stay) (next errand, more bool) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	st.bytes, all.bytes = st.bytes-st.queue[0].bytes, all.bytes-st.queue[0].bytes
+	if st.queue = slices.Delete(st.queue, 0, 1); len(st.queue) > 0 {
+		return st.queue[0], true
+	}
+	all.sessions--
+	if st.ended {
+		st.visit.Close()
+	}
+	return errand{}, false
+}
+
+// end ends the stay of a session, if it has one. It waits for nothing: an errand that is under way
+// is interrupted, and the visit is closed after the last.
+func (all *errands) end(s *session) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	st := s.stay
+	if st == nil {
+		return
+	}
+	s.stay, st.ended = nil, true
+	st.cancel()
+	if len(st.queue) == 0 {
+		st.visit.Close()
+	}
+}
+
+// wait lets others have the turn while fn runs.
+func (all *errands) wait(fn func()) {
+	<-all.turn
+	defer func() { all.turn <- struct{}{} }()
+	fn()
+}
+
+// runErrand answers one. A panic ends its connection and no more, as it would have done there.
+func (v *services) runErrand(s *session, st *stay, e errand) {
+	v.errands.turn <- struct{}{}
+	defer func() {
+		<-v.errands.turn
+		if r := recover(); r != nil {
+			v.logger.Error("A request ended in a panic.", "remote", e.ch.RemoteAddr(), "panic", r, "stack", string(debug.Stack()))
+			e.ch.Close(ua.StatusBadTCPInternalError)
+		}
+	}()
+	ctx, cancel := context.WithDeadline(st.ctx, e.deadline)
+	defer cancel()
+	var resp ua.Response
+	status := ua.StatusBadTimeout
+	if ctx.Err() == nil {
+		view := st.visit.View(ctx, v.errands.wait)
+		resp, status = v.dispatch(scope{space: v.space.With(view.Sources()...), view: view, wait: v.errands.wait}, s, e.req)
+	}
+	if st.ctx.Err() != nil {
+		status = ua.StatusBadRequestInterrupted // Whoever is at the other end now may be another user.
+	}
+	v.answer(e.ch, e.id, e.req, resp, status)
+}
