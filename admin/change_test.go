@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,7 +75,7 @@ var changesThere = append([]changeThere{
 		url.Values{"reason": {"new disk"}, "minutes": {"30"}}, "m1 is in maintenance"},
 	{"/ui/redundancy/line-a/maintenance?server=m1&active=false", maintenance, []string{"End the maintenance of m1"}, nil, "The maintenance of m1 is over"},
 	{"/ui/members/transfer?to=m2", transfer, []string{"Transfer leadership to m2", "No ServiceLevel moves"}, nil, "m2 leads the group"},
-}, partitionChanges...)
+}, slices.Concat(partitionChanges, originChanges)...)
 
 func TestChangesAreShownAndThenMade(t *testing.T) {
 	s := readyToChange(t, administrator)

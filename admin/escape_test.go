@@ -88,7 +88,7 @@ func checkInert(t *testing.T, where, page string) {
 				case strings.HasPrefix(a.Key, "on"), a.Key == "style", a.Key == "srcdoc":
 					t.Errorf("%s: <%s %s=%q>", where, token.Data, a.Key, a.Val)
 				case a.Key == "src" && !strings.HasPrefix(a.Val, staticPath), a.Key == "action" && !strings.HasPrefix(a.Val, root),
-					a.Key == "href" && !strings.HasPrefix(a.Val, root) && a.Val != "#main" && a.Val != "/openapi.json",
+					a.Key == "href" && !strings.HasPrefix(a.Val, root) && a.Val != "#main" && a.Val != "/openapi.json" && a.Val != "/files/",
 					strings.HasPrefix(a.Key, "hx-get") && !strings.HasPrefix(a.Val, root), a.Key == "hx-target" && !strings.HasPrefix(a.Val, "#"):
 					t.Errorf("%s: <%s %s=%q>", where, token.Data, a.Key, a.Val)
 				}

@@ -19,6 +19,7 @@ var functions = template.FuncMap{
 	"short": short,
 	"took":  took,
 	"count": count,
+	"size":  size,
 	"lasts": func(d *durationpb.Duration) string { return lasts(d.AsDuration()) },
 	// partitionURL and placementURL are where these are looked at.
 	"partitionURL": partitionURL,
@@ -97,6 +98,18 @@ func count(n uint64) string {
 		text = text[:i] + "," + text[i:]
 	}
 	return text
+}
+
+// size writes a number of bytes in the largest unit that fits.
+func size(bytes int64) string {
+	if bytes < 1000 {
+		return fmt.Sprintf("%d B", bytes)
+	}
+	value, units := float64(bytes)/1000, "kMGTPE"
+	for value >= 999.95 {
+		value, units = value/1000, units[1:]
+	}
+	return fmt.Sprintf("%.1f %cB", value, units[0])
 }
 
 // bandRow is a row of the table of bands, for people.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -63,9 +64,11 @@ type call struct {
 }
 
 func newGroup() *group {
-	return &group{
+	g := &group{
 		overview: demo(), answers: deviceAnswers(), failures: make(map[string]error), changed: make(chan struct{}), fns: make(map[*func()]bool),
 	}
+	maps.Copy(g.answers, originAnswers())
+	return g
 }
 
 // caller is a connection on which calls are made for somebody.
@@ -210,8 +213,10 @@ func serveGroup(t *testing.T, g *group, who pki.Identity, limits Limits) *site {
 // least is the role that a method takes; the table itself is rpc's.
 func least(method string) pki.Role {
 	switch {
-	case strings.Contains(method, "TransferLeadership"), strings.Contains(method, "SetPartitionSettings"):
+	case strings.Contains(method, "TransferLeadership"), strings.Contains(method, "SetPartitionSettings"), method == enableMethod:
 		return pki.RoleAdministrator
+	case method == pinsMethod, method == checkMethod:
+		return pki.RoleOperator
 	case strings.Contains(method, "Publish"), strings.Contains(method, "Resume"), strings.Contains(method, "Rollback"), strings.Contains(method, "SetMaintenance"),
 		strings.Contains(method, "Migration") && strings.HasPrefix(method, "/quorate.v1.PartitionService/") && !strings.Contains(method, "List"):
 		return pki.RoleOperator

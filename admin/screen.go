@@ -20,7 +20,7 @@ import (
 
 // sections are what the page is made of, in the order of its navigation. Who adds one writes its
 // file and its template, and a line here.
-var sections = []section{overviewSection, redundancySection, partitionSection, deviceSection, memberSection, timelineSection}
+var sections = []section{overviewSection, redundancySection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
 
 // section is one entry of the navigation.
 type section struct {
@@ -126,18 +126,26 @@ func (r *reader) overview(ctx context.Context, set string, changes uint32) (*quo
 func (r *reader) ask(ctx context.Context, request *quoratev1.GetOverviewRequest) (*quoratev1.GetOverviewResponse, error) {
 	client := quoratev1.NewOverviewServiceClient(r.conn)
 	request.Read = r.local()
-	hurried, cancel := context.WithTimeout(ctx, r.patience)
-	defer cancel()
-	answer, err := client.GetOverview(hurried, request)
-	if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
-		// It was this member that took too long: late is better than nothing.
-		answer, err = client.GetOverview(ctx, request)
-	}
+	answer, err := hurry(ctx, r.patience, func(ctx context.Context) (*quoratev1.GetOverviewResponse, error) {
+		return client.GetOverview(ctx, request)
+	})
 	if err != nil {
 		return nil, err
 	}
 	r.group = answer
 	return answer, nil
+}
+
+// hurry makes a call that asks all members, and does without those that take longer than patience.
+func hurry[A any](ctx context.Context, patience time.Duration, call func(context.Context) (A, error)) (A, error) {
+	hurried, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	answer, err := call(hurried)
+	if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
+		// It was this member that took too long: late is better than nothing.
+		return call(ctx)
+	}
+	return answer, err
 }
 
 // part is what is rendered by itself, and sent by itself when it moved.

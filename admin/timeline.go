@@ -28,7 +28,7 @@ const timelineRows = 100
 
 // resourceOfKind says which resource a kind of event belongs to, where it isn't the first word of
 // its name.
-var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition", "devices_removed": "device"}
+var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition", "devices_removed": "device", "pin_changed": "origin"}
 
 // eventKinds are all kinds of events in the order of the protocol, each with its resource: a kind
 // that is new there is known here.
@@ -210,6 +210,10 @@ func newEventView(e *quoratev1.Event) eventView {
 		v.tellAdapter(body.AdapterChanged)
 	case *quoratev1.Event_DevicesRemoved:
 		v.tellDevicesRemoved(body.DevicesRemoved)
+	case *quoratev1.Event_OriginChanged:
+		v.tellOrigin(body.OriginChanged)
+	case *quoratev1.Event_PinChanged:
+		v.tellPin(body.PinChanged)
 	default:
 		v.tellPartitions(e)
 	}
