@@ -3,6 +3,7 @@ package quorate
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"go/ast"
@@ -237,10 +238,11 @@ func TestNoTestSleeps(t *testing.T) {
 			t.Fatal(err)
 		}
 		// In a synctest bubble a sleep is virtual, costs nothing, and is exact.
-		virtual := false
-		for _, i := range f.Imports {
-			virtual = virtual || i.Path.Value == `"testing/synctest"`
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
 		}
+		virtual := bytes.Contains(text, []byte(`"testing/synctest"`)) || bytes.Contains(text, []byte("Bubble("))
 		ast.Inspect(f, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)
 			if !ok {
@@ -253,6 +255,18 @@ func TestNoTestSleeps(t *testing.T) {
 			}
 			return true
 		})
+	})
+}
+
+func TestBubblesAreThoseOfTestkit(t *testing.T) {
+	tracked(t, func(path string) {
+		if filepath.Ext(path) != ".go" || path == "testkit/bubble.go" {
+			return
+		}
+		// Split, so that this file does not trip over itself.
+		if text, err := os.ReadFile(path); err != nil || bytes.Contains(text, []byte("synctest."+"Test(")) {
+			t.Errorf("%s: use testkit.Bubble, which the race detector survives (%v)", path, err)
+		}
 	})
 }
 

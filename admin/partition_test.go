@@ -17,6 +17,7 @@ import (
 
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // Methods that changes of partitions call.
@@ -315,7 +316,7 @@ func TestAPlacementOnALaterPageIsNotNew(t *testing.T) {
 
 // With a thousand transitions a second, a live page of partitions is rendered four times a second.
 func TestALivePageOfPartitionsIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var next atomic.Pointer[chan struct{}]
 		first := make(chan struct{})
 		next.Store(&first)

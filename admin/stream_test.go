@@ -10,7 +10,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
@@ -187,7 +186,7 @@ func idleServer() *Server {
 
 // A stream beats while nothing moves, so that a page knows that it is live; the beats are 5 s apart.
 func TestAStreamBeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := idleServer()
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
@@ -343,7 +342,7 @@ func TestTextCanNotBreakOutOfAMessage(t *testing.T) {
 }
 
 func TestWriteErrorsEndAStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		began := time.Now()
 		idleServer().follow(t.Context(), &liveView{next: make(chan struct{})}, newSender(&breaking{}, time.Second))
 		if took := time.Since(began); took != 0 {

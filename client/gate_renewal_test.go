@@ -9,6 +9,7 @@ import (
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestGateReportsDrainedOnlyWhenNothingIsInFlight(t *testing.T) {
@@ -150,7 +151,7 @@ func TestTwoGatesOfOneID(t *testing.T) {
 }
 
 func TestGateRegistrationFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		taken := errors.New("taken")
 		if _, err := OpenGate(t.Context(), &scripted{t: t, taken: taken}, GateOptions{ID: "proxy-1"}); !errors.Is(err, taken) {
 			t.Errorf("error %v", err)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
@@ -235,7 +236,7 @@ func (e *entering) want(t *testing.T, placement string, epoch uint64) Pass {
 // scriptedGate opens a gate on a scripted group, in a bubble.
 func scriptedGate(t *testing.T, options GateOptions, play func(t *testing.T, s *scripted, g *Gate)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := &scripted{t: t}
 		options.ID = "proxy-1"
 		g, err := OpenGate(t.Context(), s, options)

@@ -2,8 +2,9 @@ package clock
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"quorate/testkit"
 )
 
 func TestMarginsAreRoundedToTheSafeSide(t *testing.T) {
@@ -44,7 +45,7 @@ func TestSuspensionCountsAndTheWallClockDoesNot(t *testing.T) {
 }
 
 func TestInABubble(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		m := New()
 		time.Sleep(time.Hour)
 		if got := m.Elapsed(); got != time.Hour || !m.Time(got).Equal(time.Now()) {
@@ -54,7 +55,7 @@ func TestInABubble(t *testing.T) {
 }
 
 func TestFirstReadingAfterASuspensionCountsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var total time.Duration
 		m := newMonotonic(func() time.Duration { return total })
 		total = time.Hour

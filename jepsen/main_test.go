@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/jepsen/history"
 	"quorate/jepsen/nemesis"
+	"quorate/testkit"
 )
 
 // TestFlags gives wrong flags, each of which is named.
@@ -79,7 +79,7 @@ func TestWindowTellsWhatWasUnderWay(t *testing.T) {
 
 // TestScheduleShowsEveryKind lets some kinds have nothing to break for a while: all come to their turn, and no kind is at work twice at a time.
 func TestScheduleShowsEveryKind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		began := time.Now()
 		working := make(chan map[string]bool, 1)
 		working <- map[string]bool{}

@@ -11,6 +11,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // gateFixture is a servingFixture of gate leases with what it needs around it: a leadership of term 3 that began long ago, and a state with one instance and partitions.
@@ -82,7 +83,7 @@ func pendingStill(t *testing.T, done <-chan error) {
 
 // TestGatesWaitForAcknowledgement: a grant that names the closed partition has to be acknowledged, not only made.
 func TestGatesWaitForAcknowledgement(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		first := b.ask(0, 0, 0)
 		done := b.closing("p1")
@@ -111,7 +112,7 @@ func TestGatesWaitForAcknowledgement(t *testing.T) {
 
 // TestGatesWaitForTheEndOfALease: without a word the lease has to run out, with room for a slow clock.
 func TestGatesWaitForTheEndOfALease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		b.ask(0, 0, 0)
 		began := time.Now()
@@ -127,7 +128,7 @@ func TestGatesWaitForTheEndOfALease(t *testing.T) {
 
 // TestGatesDoNotWaitForALeaseThatWasGivenBack also shows that a question which was on its way when the lease was given back gets none.
 func TestGatesDoNotWaitForALeaseThatWasGivenBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		b.ask(0, 0, 0)
 		late := &quoratev1.RenewGateRequest{Id: gateHolder.ID, Session: gateSession}
@@ -148,7 +149,7 @@ func TestGatesDoNotWaitForALeaseThatWasGivenBack(t *testing.T) {
 
 // TestGatesEndWithTheLeadership: what waits is told to ask the next leader, and what waits for a caller who has left changes nothing.
 func TestGatesEndWithTheLeadership(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		ctx, cancel := context.WithCancel(context.Background())
 		b.deposed = ctx.Done()
@@ -174,7 +175,7 @@ func TestGatesEndWithTheLeadership(t *testing.T) {
 
 // TestClosedGatesAreBounded closes as many as may be closed at a time.
 func TestClosedGatesAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		for i := range maxClosedGates {
 			if err := b.close(t.Context(), b.deposed, b.machine, b.clock, fmt.Sprint("q", i)); err != nil {
@@ -195,7 +196,7 @@ func TestClosedGatesAreBounded(t *testing.T) {
 
 // TestGateViewIsForgottenWhereTheHistoryEnds lets more change than the history keeps.
 func TestGateViewIsForgottenWhereTheHistoryEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		first := b.ask(0, 0, 0)
 		b.place("p1", "b2")
@@ -211,7 +212,7 @@ func TestGateViewIsForgottenWhereTheHistoryEnds(t *testing.T) {
 
 // TestGateQuestionsWaitForNews: an answer comes at once when there is something to learn, and otherwise after a quarter of the TTL.
 func TestGateQuestionsWaitForNews(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		wait := func(grant uint64) time.Duration {
 			began := time.Now()
@@ -238,7 +239,7 @@ func TestGateQuestionsWaitForNews(t *testing.T) {
 
 // TestDrainedNeedsEverybody: the leader gives its word only once every registered session has reported the very cutover.
 func TestDrainedNeedsEverybody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newGateFixture(t)
 		b.apply(&logv1.Command{RequestId: "b", Body: &logv1.Command_BeginMigration{BeginMigration: &logv1.BeginMigration{Partition: "p1", To: "b2", EarlyCompletion: true, GatesClosed: true}}})
 		b.apply(&logv1.Command{RequestId: "c", Body: &logv1.Command_CutoverMigration{CutoverMigration: &logv1.CutoverMigration{Partition: "p1", GatesClosed: true}}})

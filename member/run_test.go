@@ -7,7 +7,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gopcua/opcua/id"
@@ -134,7 +133,7 @@ func TestEachPortInUseIsNamed(t *testing.T) {
 
 // TestStopIsBounded: what hangs is not waited for.
 func TestStopIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		failure := errors.New("it failed")
 		if err := within(stopLimit, func() error { return failure }); !errors.Is(err, failure) {
 			t.Errorf("it is %v, want %v", err, failure)

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/testkit"
 )
 
 // slowLog is a store that writes when it is let.
@@ -46,7 +48,7 @@ func begin(f func() error) (ended func() (error, bool)) {
 }
 
 func TestEarlyEntriesAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, slow := newAsyncLog(true)
 		// The first one is being written, and as many as are allowed wait.
 		for index := range uint64(maxEarly + 1) {
@@ -85,7 +87,7 @@ func TestWhatReadsTheLogWaitsForEarlyEntries(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				log, slow := newAsyncLog(true)
 				if err := log.StoreLogs([]*raft.Log{entryAt(1), entryAt(2)}); err != nil {
 					t.Fatal(err)
@@ -105,7 +107,7 @@ func TestWhatReadsTheLogWaitsForEarlyEntries(t *testing.T) {
 }
 
 func TestWhatIsWrittenBeforeIsWrittenFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)
@@ -126,7 +128,7 @@ func TestWhatIsWrittenBeforeIsWrittenFirst(t *testing.T) {
 }
 
 func TestEarlyEntryThatCanNotBeWrittenIsNeverHad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)
@@ -151,7 +153,7 @@ func TestEarlyEntryThatCanNotBeWrittenIsNeverHad(t *testing.T) {
 }
 
 func TestDamagedEntryIsNotTakenEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, _ := newAsyncLog(true)
 		damaged := entryAt(1)
 		if err := seal(damaged); err != nil {
@@ -184,7 +186,7 @@ func (a answered) Request() *raft.AppendEntriesRequest { return a.request }
 // TestPipelineOfAFailedStoreIsEmptied takes the answers that nobody may count, however many: raft would wait for room in the pipeline for ever, and the member would
 // not stop.
 func TestPipelineOfAFailedStoreIsEmptied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, slow := newAsyncLog(true)
 		if err := log.StoreLog(entryAt(1)); err != nil {
 			t.Fatal(err)

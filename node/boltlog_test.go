@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/testkit"
 )
 
 func boltLogWith(t testing.TB, dir string, logs []*raft.Log) *boltLog {
@@ -62,7 +64,7 @@ func expectAfterCrash(t *testing.T, b *boltLog, want []uint32) {
 }
 
 func TestBoltLogLetsCommitsInBetweenSlices(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := boltLogWith(t, t.TempDir(), sealedEntries(1, 1000, 1, 1))
 		b.turn <- struct{}{}
 		ended := begin(func() error { return b.DeleteRange(1, 600) })
@@ -158,7 +160,7 @@ func TestBoltLogCopiesNoDamage(t *testing.T) {
 
 // TestBoltLogSpaceCountsAndIsGivenBack runs a member's guard over a full disk, and then one with room.
 func TestBoltLogSpaceCountsAndIsGivenBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := boltLogWith(t, t.TempDir(), sealedEntries(1, 400, 1, 100_000))
 		var free atomic.Uint64
 		n := &Node{

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/testkit"
 )
 
 // testLine joins two of raft's network transports in virtual time, by a narrow line behind a buffer of 2 MiB.
@@ -105,7 +107,7 @@ func (l *testLine) sendSnapshot(size int64) error {
 }
 
 func TestLineMayBeSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		l := newTestLine(t, minBytesPerSecond)
 		if err := l.sendEntry(1 << 20); err != nil {
 			t.Errorf("the largest entry: %v", err)
@@ -142,7 +144,7 @@ func TestLineThatStopsTimesOut(t *testing.T) {
 		"receiver":  {func(l *testLine) error { l.sendSnapshot(8 << 20); return <-l.received }, cutAt + stallTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				l := newTestLine(t, 100_000)
 				defer time.AfterFunc(cutAt, func() { l.cut.Store(true) }).Stop()
 				ended := begin(func() error { return c.send(l) })
@@ -157,7 +159,7 @@ func TestLineThatStopsTimesOut(t *testing.T) {
 
 // TestLineHoldsUpNoShutdown stops the sender, and then the receiver, in the middle of a snapshot.
 func TestLineHoldsUpNoShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		const size = 16 << 20
 		p, _ := leadFollower(t, nil)
 		stopped, answers := make(chan struct{}), make(chan raft.RPCResponse, 1)

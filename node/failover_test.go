@@ -334,7 +334,7 @@ func TestALeaderInsists(t *testing.T) {
 		"for ever": {time.Hour, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				n := &Node{cfg: Config{Timing: LAN, Clock: NewSystemClock()}, logger: testLogger(), fatal: make(chan error, 1)}
 				began := time.Now()
 				err := n.insist(t.Context(), func() error {
@@ -361,7 +361,7 @@ func (silent) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.AppendEntri
 
 // TestPatienceEnds holds a failed request back until the member is heard, the leadership is over, or a hand-over waits for it.
 func TestPatienceEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		began := time.Now()
 		since := func() time.Duration { return time.Since(began) }
 		const long = time.Minute

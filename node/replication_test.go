@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/testkit"
 )
 
 // sealedEntries makes entries of a term with so many bytes each.
@@ -88,7 +90,7 @@ func committedRequest(log []*raft.Log, skip int) *raft.AppendEntriesRequest {
 func TestPartsCommitNoStaleSuffix(t *testing.T) {
 	for name, pipelined := range map[string]bool{"plain": false, "pipelined": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				shared := sealedEntries(1, 2, 1, firstPartBytes)
 				p, f := leadFollower(t, slices.Concat(shared, sealedEntries(3, 4, 2, 1)))
 				request := committedRequest(slices.Concat(shared, sealedEntries(3, 5, 3, firstPartBytes)), 0)
@@ -116,7 +118,7 @@ func TestPartsCommitNoStaleSuffix(t *testing.T) {
 // TestPartsAreCountedOnlyIfAcknowledged: raft takes all entries that are left in its request for stored.
 func TestPartsAreCountedOnlyIfAcknowledged(t *testing.T) {
 	for losses, want := range map[int]int{1: 6, 2: 3} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			p, f := leadFollower(t, nil)
 			left := losses
 			f.before = func(a *raft.AppendEntriesRequest) error {
@@ -138,7 +140,7 @@ func TestPartsAreCountedOnlyIfAcknowledged(t *testing.T) {
 }
 
 func TestPartsThatAreRefusedFindTheMatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		shared := sealedEntries(1, 5, 1, 1)
 		p, _ := leadFollower(t, slices.Concat(shared, sealedEntries(6, 20, 2, 1)))
 		log := slices.Concat(shared, sealedEntries(6, 30, 3, firstPartBytes))
@@ -152,7 +154,7 @@ func TestPartsThatAreRefusedFindTheMatch(t *testing.T) {
 
 // TestPartsEndWithARefusedPipeline: like raft, the test takes no answers after a refusal, and there are more parts than fit in the pipeline.
 func TestPartsEndWithARefusedPipeline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		line := newTestLine(t, 1<<30)
 		line.refuse.Store(true)
 		p, _ := leadFollower(t, nil)
@@ -198,7 +200,7 @@ func TestRetentionIsBounded(t *testing.T) {
 		"too slow":    {func(r *retention, _ func(bool)) { r.wrote(slices.Repeat(mebibyte, maxLagBytes>>20)) }, 51},
 		"little room": {func(r *retention, _ func(bool)) { r.wrote(mebibyte); r.fit(1 << 19) }, 51},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			log := &asyncLog{LogStore: raft.NewInmemStore()}
 			log.LogStore.StoreLogs(sealedEntries(1, 100, 1, 1))
 			c.then(&log.retained, log.retained.sendingSnapshot("m2", 10))
@@ -218,7 +220,7 @@ func TestRetentionWaitsForTheAnswer(t *testing.T) {
 		has       int
 		deletable uint64
 	}{"taken": {2, 4}, "not taken": {1, 1}} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			p, _ := leadFollower(t, log[:c.has])
 			pipeline, _ := p.AppendEntriesPipeline("m2", "m2")
 			defer pipeline.Close()

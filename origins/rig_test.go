@@ -20,6 +20,7 @@ import (
 	"quorate/origins/drivers/faulty"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const operator = pki.RoleOperator
@@ -54,7 +55,7 @@ type timedCall struct {
 
 func inRig(t *testing.T, test func(r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := &rig{T: t, dir: t.TempDir(), limit: 256 << 20, drivers: make(map[string]driver.Driver)}
 		r.registry.Pin = func(path string) string {
 			pin, _ := r.pins.Load(path)

@@ -15,6 +15,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // broker takes as many batches as it has room for, and then fails.
@@ -52,7 +53,7 @@ func (g *group) leadFor(d time.Duration, b *broker) {
 }
 
 func TestNextLeaderGoesOnBehindWhatWasAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g, b := newGroup(t), &broker{room: 1}
 		g.leadFor(time.Second, b)
 		for i := range 5 {
@@ -79,7 +80,7 @@ func TestNextLeaderGoesOnBehindWhatWasAcknowledged(t *testing.T) {
 }
 
 func TestResyncOfANewSinkAndOfOneLeftBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		// A sink whose cursor is before the changes that are kept.
 		for i := range fsm.KeptDeviceChanges/1000 + 3 {
@@ -109,7 +110,7 @@ func TestResyncOfANewSinkAndOfOneLeftBehind(t *testing.T) {
 
 func TestNothingIsSentWithoutConfirmation(t *testing.T) {
 	for confirmations := range 2 {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g, b, left := newGroup(t), &broker{room: 100}, confirmations
 			g.register(none, "a")
 			end := g.lead(b.outbox(), func() error {
@@ -127,7 +128,7 @@ func TestNothingIsSentWithoutConfirmation(t *testing.T) {
 }
 
 func TestWaitsForMembersThatKnowNoDevices(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g, b := newGroup(t), &broker{}
 		g.announce(fsm.DeviceVersion - 1)
 		g.lead(b.outbox(), always)

@@ -14,6 +14,7 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // applierFunc is an Applier.
@@ -89,7 +90,7 @@ func (g *group) change(policies *quoratev1.RedundancyPolicies, servers ...*quora
 }
 
 func TestFirstGenerationWithoutAHookSettlesWithoutADip(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		m1, m2 := start(t, g, newFakeProber()), start(t, g, newFakeProber(), as("m2", nil))
 		one, two := values(m1), values(m2)
@@ -103,7 +104,7 @@ func TestFirstGenerationWithoutAHookSettlesWithoutADip(t *testing.T) {
 }
 
 func TestBackupsApplyFirstAndOneAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var j journal
 		var m1, m2, m3 *Manager
 		g := newGroup(t, "m1", "m2", "m3")
@@ -143,7 +144,7 @@ func TestFailedApplyStopsTheRollOutAndRecovers(t *testing.T) {
 		"a panic":  {func() (string, error) { panic("index out of range") }, "the apply panicked: index out of range"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t, "m1", "m2")
 				fail := true
 				m1 := start(t, g, newFakeProber(), as("m1", applierFunc(func(context.Context, Apply) (string, error) {
@@ -178,7 +179,7 @@ func TestFailedApplyStopsTheRollOutAndRecovers(t *testing.T) {
 }
 
 func TestRoleIsHandedOverOnceTheBackupIsAuthoritativeAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var j journal
 		var m1, m2 *Manager
 		g := newGroup(t, "m1", "m2")
@@ -231,7 +232,7 @@ func run(t *testing.T, g *group, change func(*Config)) (m *Manager, stop func())
 }
 
 func TestInterruptedApplyBeginsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		g.publish(server("m1", Primary))
 		hanging := applierFunc(func(ctx context.Context, _ Apply) (string, error) {
@@ -256,7 +257,7 @@ func TestInterruptedApplyBeginsAgain(t *testing.T) {
 }
 
 func TestInterruptedAndSupersededApplyIsEnded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		g.publish(server("m1", Primary))
 		_, stop := run(t, g, as("m1", applierFunc(func(ctx context.Context, _ Apply) (string, error) {
@@ -278,7 +279,7 @@ func TestInterruptedAndSupersededApplyIsEnded(t *testing.T) {
 }
 
 func TestApplyEndsWhenItsLeaseIsClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		g.publish(server("m1", Primary))
 		causes := make(chan error, 1)
@@ -305,7 +306,7 @@ func TestApplyEndsWhenItsLeaseIsClosed(t *testing.T) {
 
 // TestLateEndOfAnEarlierAttempt has the word of a server's last life come when it is applying again.
 func TestLateEndOfAnEarlierAttempt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		g.publish(server("m1", Primary))
 		var late *logv1.Command
@@ -338,7 +339,7 @@ func TestLateEndOfAnEarlierAttempt(t *testing.T) {
 }
 
 func TestEndOfAnApplyIsProposedUntilItIsKnown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		g.publish(server("m1", Primary))
 		m := start(t, g, newFakeProber(), as("m1", applierFunc(func(context.Context, Apply) (string, error) {

@@ -4,10 +4,11 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 func (p *fakeProber) says(server string, s Sample) {
@@ -43,7 +44,7 @@ func TestInvalidTopologyLastsUntilTheServersAgreeAgain(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t, "m1", "m2")
 				g.publish(server("m1", Primary), server("m2", Backup))
 				p := newFakeProber()
@@ -76,7 +77,7 @@ func TestInvalidTopologyLastsUntilTheServersAgreeAgain(t *testing.T) {
 }
 
 func TestBothSidesOfAContradictionFindIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		p1, p2 := newFakeProber(), newFakeProber()
@@ -99,7 +100,7 @@ func TestBothSidesOfAContradictionFindIt(t *testing.T) {
 // TestWhatAnotherAddressSaidIsForgotten corrects the URL of a peer at which somebody else answered, while the peer itself is down: what was said there is held
 // against it no longer, and it is not taken for reachable.
 func TestWhatAnotherAddressSaidIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		wrong := server("m2", Backup)
 		wrong.EndpointUrl = "opc.tcp://somebody:4840"

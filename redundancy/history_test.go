@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/testkit"
 )
 
 // recordedValues returns the values that the log has of m1, oldest first.
@@ -21,7 +22,7 @@ func recordedValues(g *group) (list []byte, numbers []uint64) {
 }
 
 func TestEachChangeOfLevelIsRecorded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		_, stop := run(t, g, as("m1", nil))
 		g.publish(server("m1", Primary), server("m2", Backup))
@@ -49,7 +50,7 @@ func TestEachChangeOfLevelIsRecorded(t *testing.T) {
 }
 
 func TestHistoryIsBoundedAndBatched(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		m := start(t, g, newFakeProber())
 		g.set(func() { g.down = true })
@@ -87,7 +88,7 @@ func TestHistoryIsBoundedAndBatched(t *testing.T) {
 
 // What follows upon each other is in the log at once, as long as it is not too much; then once in each interval.
 func TestAFewChangesAreRecordedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		m := start(t, g, newFakeProber())
 		time.Sleep(2 * recordBurst * recordInterval)
@@ -110,7 +111,7 @@ func TestAFewChangesAreRecordedAtOnce(t *testing.T) {
 
 // While the group takes nothing the budget is kept for when it does: what is new then is in the log at once.
 func TestFailuresCostNoBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		m := start(t, g, newFakeProber())
 		time.Sleep(2 * recordBurst * recordInterval)
@@ -133,7 +134,7 @@ func TestFailuresCostNoBudget(t *testing.T) {
 
 // A change that the state machine would never take does not keep the others back.
 func TestRefusedChangesAreDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1")
 		m := start(t, g, newFakeProber())
 		m.history.note(Level{Value: 1}, Level{Value: 2, Set: strings.Repeat("x", 1000)}, time.Now())

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -60,7 +61,7 @@ func expect(t *testing.T, m *Manager, value byte, band Band) {
 }
 
 func TestForeignApplicationURIIsAnInvalidTopology(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2", "m3")
 		m := start(t, g, newFakeProber(), func(c *Config) { c.ApplicationURI = "urn:of:m1" })
 		declared := server("m1", Primary)
@@ -75,7 +76,7 @@ func TestForeignApplicationURIIsAnInvalidTopology(t *testing.T) {
 }
 
 func TestFirstGenerationEverGoesStraightToAuthoritative(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2", "m3")
 		m := start(t, g, newFakeProber())
 		expect(t, m, 1, NoData) // a witness still
@@ -97,7 +98,7 @@ func TestFirstGenerationEverGoesStraightToAuthoritative(t *testing.T) {
 }
 
 func TestReadsJudgeTheStateAsItIs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -115,7 +116,7 @@ func TestReadsJudgeTheStateAsItIs(t *testing.T) {
 }
 
 func TestMaintenance(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Backup), server("m2", Primary))
 		m := start(t, g, newFakeProber())
@@ -140,7 +141,7 @@ func TestRestartedMemberRecoversForTheDwellAndUntilItsSelfTestPasses(t *testing.
 		{"the dwell is over first", 70 * time.Second, 70 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t, "m1", "m2")
 				g.publish(server("m1", Primary), server("m2", Backup))
 				g.apply(&logv1.Command{Body: &logv1.Command_AdoptGeneration{AdoptGeneration: &logv1.AdoptGeneration{Member: "m1", Generation: 1}}})
@@ -164,7 +165,7 @@ func TestRestartedMemberRecoversForTheDwellAndUntilItsSelfTestPasses(t *testing.
 }
 
 func TestNotInitialisedUntilTheGroupWasSeen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		g.down = true
@@ -180,7 +181,7 @@ func TestNotInitialisedUntilTheGroupWasSeen(t *testing.T) {
 }
 
 func TestAdoptionIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		m := start(t, g, newFakeProber())
 		g.set(func() { g.down = true })
@@ -200,7 +201,7 @@ func TestAdoptionIsRetried(t *testing.T) {
 }
 
 func TestGenerationsAreAdoptedByWhomTheyConcern(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2", "m3")
 		m := start(t, g, newFakeProber())
 		g.publish(server("m2", Primary), server("m3", Backup)) // without m1
@@ -223,7 +224,7 @@ func TestGenerationsAreAdoptedByWhomTheyConcern(t *testing.T) {
 }
 
 func TestDivergedServesNothingAndRecoversAfterwards(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -240,7 +241,7 @@ func TestDivergedServesNothingAndRecoversAfterwards(t *testing.T) {
 }
 
 func TestWatchdogFindsThatNothingComputesTheLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -275,7 +276,7 @@ func TestWatchdogFindsThatNothingComputesTheLevel(t *testing.T) {
 }
 
 func TestStoppedClockServesNothingStale(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		var ahead atomic.Int64

@@ -9,10 +9,11 @@ import (
 
 	logv1 "quorate/proto/quorate/log/v1"
 	"quorate/telemetry"
+	"quorate/testkit"
 )
 
 func TestMetricsFollowTheLevelThePeersAndTheLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		metrics, err := telemetry.NewMetrics("plant.example", "m1")
 		if err != nil {
 			t.Fatal(err)

@@ -14,12 +14,13 @@ import (
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 var errRefused = errors.New("connection refused")
 
 func TestPeerIsUnreachableAfterThreeFailuresAndReachableAfterOneGoodSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		p := newFakeProber()
@@ -44,7 +45,7 @@ func TestPeerIsUnreachableAfterThreeFailuresAndReachableAfterOneGoodSample(t *te
 }
 
 func TestPeerThatFailsEverySecondProbeMovesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Backup), server("m2", Primary))
 		p := newFakeProber()
@@ -78,7 +79,7 @@ func TestPeerThatFailsEverySecondProbeMovesNothing(t *testing.T) {
 
 // The same with delays and pauses, until the session breaks now and then: what comes in late, and what does not come, is all the same.
 func TestFlappingPeerCausesNoOscillation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		p := newFakeProber()
@@ -127,7 +128,7 @@ func TestVotersProbeThePrimariesOnWhichSomethingDepends(t *testing.T) {
 		{"no voter", false, &quoratev1.RedundancyPolicies{StandIn: 210}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t, "m1", "m2", "m3")
 				suffrage := func(voter bool) {
 					sync := &logv1.SyncMembers{}
@@ -183,7 +184,7 @@ func TestVotersProbeThePrimariesOnWhichSomethingDepends(t *testing.T) {
 }
 
 func TestOneOfTwoPeersMovesNoLevelButIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2", "m3", "m4")
 		g.publish(server("m1", Primary), server("m2", Backup), server("m3", Backup))
 		p := newFakeProber()
@@ -201,7 +202,7 @@ func TestOneOfTwoPeersMovesNoLevelButIsNamed(t *testing.T) {
 }
 
 func TestSlowPeerIsGivenUpAfterTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		p := newFakeProber()
 		p.answer["m2"] = func(ctx context.Context) (Sample, error) {
@@ -222,7 +223,7 @@ func TestSlowPeerIsGivenUpAfterTheTimeout(t *testing.T) {
 }
 
 func TestSustainedFailureBacksOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		p := newFakeProber()
 		p.fail("m2", errRefused)
@@ -267,7 +268,7 @@ func TestDelayStaysWithinItsBounds(t *testing.T) {
 }
 
 func TestReloadCancelsWhatIsInFlightAndDropsItsResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		p := newFakeProber()
 		release := make(chan struct{})
@@ -305,7 +306,7 @@ func TestReloadCancelsWhatIsInFlightAndDropsItsResult(t *testing.T) {
 }
 
 func TestPublishMakesNoUnreachablePeerReachable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		p := newFakeProber()
 		p.fail("m2", errRefused)
@@ -327,7 +328,7 @@ func TestPublishMakesNoUnreachablePeerReachable(t *testing.T) {
 }
 
 func TestPanickingProbeIsAFailedSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		p := newFakeProber()
 		p.answer["m2"] = func(context.Context) (Sample, error) { panic("index out of range") }

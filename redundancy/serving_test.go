@@ -13,6 +13,7 @@ import (
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // values collects each value of the level that subscribers are told, without repetition.
@@ -57,7 +58,7 @@ func maintain(active bool) *logv1.Command {
 
 func TestFirstPublishShowsNothingBetweenNoDataAndTheBand(t *testing.T) {
 	for role, want := range map[string][]byte{Primary: {1, 255}, Backup: {1, 100}} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t, "m1", "m2")
 			g.set(func() {
 				g.renew = func(ctx context.Context, r *peerv1.RenewServingRequest) (*peerv1.RenewServingResponse, error) {
@@ -79,7 +80,7 @@ func TestFirstPublishShowsNothingBetweenNoDataAndTheBand(t *testing.T) {
 }
 
 func TestFirstGenerationWithoutAWordOfTheGroupIsUnconfirmed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		m := start(t, g, newFakeProber())
 		g.set(func() { g.down = true })
@@ -92,7 +93,7 @@ func TestFirstGenerationWithoutAWordOfTheGroupIsUnconfirmed(t *testing.T) {
 }
 
 func TestNewPrimaryWaitsForItsRight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Backup), server("m2", Primary))
 		m := start(t, g, newFakeProber())
@@ -114,7 +115,7 @@ func TestNewPrimaryWaitsForItsRight(t *testing.T) {
 }
 
 func TestQuestionsSayWhatTheServerWantsAndHolds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -146,7 +147,7 @@ func TestQuestionsSayWhatTheServerWantsAndHolds(t *testing.T) {
 }
 
 func TestServerThatRecoversOrIsInconsistentWantsNoHealthyLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		g.apply(&logv1.Command{Body: &logv1.Command_AdoptGeneration{AdoptGeneration: &logv1.AdoptGeneration{Member: "m1", Generation: 1}}})
@@ -169,7 +170,7 @@ func TestServerThatRecoversOrIsInconsistentWantsNoHealthyLease(t *testing.T) {
 }
 
 func TestQuorumLossAndElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -211,7 +212,7 @@ func TestQuorumLossAndElection(t *testing.T) {
 }
 
 func TestHoldNeedsNoLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.policies = &quoratev1.RedundancyPolicies{QuorumLoss: "hold"}
 		g.publish(server("m1", Primary), server("m2", Backup))
@@ -225,7 +226,7 @@ func TestHoldNeedsNoLease(t *testing.T) {
 
 // A lease counts from before it was asked for: the time on the way to the leader and back is the server's.
 func TestLeaseCountsFromBeforeItWasAskedFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.set(func() {
 			g.renew = func(ctx context.Context, r *peerv1.RenewServingRequest) (*peerv1.RenewServingResponse, error) {
@@ -249,7 +250,7 @@ func TestLeaseCountsFromBeforeItWasAskedFor(t *testing.T) {
 }
 
 func TestStoppedProcessServesNoLevelWhoseLeaseRanOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		var ahead atomic.Int64
@@ -266,7 +267,7 @@ func TestStoppedProcessServesNoLevelWhoseLeaseRanOut(t *testing.T) {
 }
 
 func TestSteppingDownIsToldBeforeItIsSaid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.policies = &quoratev1.RedundancyPolicies{StandIn: 210}
 		g.publish(server("m1", Backup), server("m2", Primary))
@@ -298,7 +299,7 @@ func TestSteppingDownIsToldBeforeItIsSaid(t *testing.T) {
 // A leader that asks for a step down again and again, for whatever reason, gets no storm of questions.
 func TestSteppingDownIsAskedAgainAtOnceOnlyOnce(t *testing.T) {
 	for _, confirmed := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t, "m1", "m2")
 			g.publish(server("m1", Primary), server("m2", Backup))
 			m := start(t, g, newFakeProber())
@@ -316,7 +317,7 @@ func TestSteppingDownIsAskedAgainAtOnceOnlyOnce(t *testing.T) {
 
 // The answer to a question that was asked as a Primary doesn't count for who was a Backup since.
 func TestAnswerOfAnotherRoleDoesNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -343,7 +344,7 @@ func TestAnswerOfAnotherRoleDoesNotCount(t *testing.T) {
 }
 
 func TestLeaseOutlivesAPublishThatConcernsSomethingElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2", "m3")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -361,7 +362,7 @@ func TestLeaseOutlivesAPublishThatConcernsSomethingElse(t *testing.T) {
 
 // A right to stand in is gone with the policy, also if the policy comes back before the server has looked twice.
 func TestStandInIsGoneWithItsPolicy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.policies = &quoratev1.RedundancyPolicies{StandIn: 210}
 		g.publish(server("m1", Backup), server("m2", Primary))
@@ -385,7 +386,7 @@ func TestStandInIsGoneWithItsPolicy(t *testing.T) {
 }
 
 func TestNothingIsSaidOfAGenerationBeforeItsLevelWasTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -418,7 +419,7 @@ func TestNothingIsSaidOfAGenerationBeforeItsLevelWasTold(t *testing.T) {
 }
 
 func TestNothingIsSaidOfAStepDownBeforeItWasTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		g.publish(server("m1", Primary), server("m2", Backup))
 		m := start(t, g, newFakeProber())
@@ -455,7 +456,7 @@ func TestNothingIsSaidOfAStepDownBeforeItWasTold(t *testing.T) {
 }
 
 func TestStatusShowsWhatIsLeftOfTheLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, "m1", "m2")
 		m := start(t, g, newFakeProber())
 		if s := m.Status(); s.ServingLease != nil {

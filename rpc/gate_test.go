@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -15,6 +14,7 @@ import (
 	"quorate/node"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // session is the secret of a test's instance.
@@ -248,7 +248,7 @@ func TestRenewalsByRESTKeepOutNoCalls(t *testing.T) {
 }
 
 func TestDeadlinesOfRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		n, entered, leave := renewer()
 		deadlines := make(chan time.Duration, 1)
 		wait := n.renew
@@ -290,7 +290,7 @@ func TestDeadlinesOfRenewals(t *testing.T) {
 }
 
 func TestRenewalsEndWithTheServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s, conn := serveInProcess(t, Config{Node: &scripted{
 			renew: func(ctx context.Context, _ *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
 				<-ctx.Done()

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +21,7 @@ import (
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestRequestsAreValidated(t *testing.T) {
@@ -273,7 +273,7 @@ func TestAPanicIsOneCallsFailure(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		const usual, most = 3 * time.Second, 7 * time.Second
 		left := make(chan time.Duration, 1)
 		_, conn := serveInProcess(t, Config{
@@ -311,7 +311,7 @@ func TestDeadlines(t *testing.T) {
 
 // TestTheAnswerComesBeforeTheDeadline has calls that wait for a leader, or a revision, for as long as they may.
 func TestTheAnswerComesBeforeTheDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		for kind, want := range map[node.ErrorKind]struct {
 			code   codes.Code
 			reason string
@@ -340,7 +340,7 @@ func TestTheAnswerComesBeforeTheDeadline(t *testing.T) {
 }
 
 func TestTheMarginIsAShareOfAShortDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := &Server{config: Config{Limits: Limits{}.withDefaults()}}
 		for asked, want := range map[time.Duration]time.Duration{
 			20 * time.Millisecond: 15 * time.Millisecond, 400 * time.Millisecond: 300 * time.Millisecond,

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/fsm"
@@ -18,6 +17,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 	"quorate/sim"
+	"quorate/testkit"
 )
 
 const (
@@ -321,7 +321,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				s := openSimGroup(t, true)
 				s.put(c.first)
 				s.settle()
@@ -354,7 +354,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 func TestPlanIsWhatHappensAtRandom(t *testing.T) {
 	compared := 0
 	for seed := range uint64(8) {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 7))
 			s := openSimGroup(t, seed%2 == 0)
 			for range 6 {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/devices"
@@ -18,6 +17,7 @@ import (
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const (
@@ -128,7 +128,7 @@ func (p *plant) elect() {
 
 func inPlant(t *testing.T, test func(*testing.T, *plant)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		allowed, err := devices.Allow("adapter.test")
 		if err != nil {
 			t.Fatal(err)

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 // slowDisk is how long the leader's disk takes in these tests.
@@ -82,7 +82,7 @@ func commit(w *World, id, request string) <-chan time.Duration {
 // TestEntriesLeaveBeforeTheLeaderHasWrittenThem shows both sides: another member has an entry long before the leader's own disk, and until that has it too
 // nobody is told that it is committed.
 func TestEntriesLeaveBeforeTheLeaderHasWrittenThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w, leader, near, _ := slowLeader(t)
 		before, began := w.entries(leader), time.Now()
 		acknowledged := commit(w, leader, "r1")
@@ -104,7 +104,7 @@ func TestEntriesLeaveBeforeTheLeaderHasWrittenThem(t *testing.T) {
 
 // TestKilledLeaderHadAcknowledgedNothingThatIsLost kills a leader whose disk is behind, and goes on without the only other member that has the entry.
 func TestKilledLeaderHadAcknowledgedNothingThatIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w, leader, near, far := slowLeader(t)
 		before := w.entries(leader)
 		acknowledged := commit(w, leader, "r1")
@@ -140,7 +140,7 @@ func TestKilledLeaderHadAcknowledgedNothingThatIsLost(t *testing.T) {
 
 // TestLeaderThatRemovesTheOnlyOtherVoterWritesFirst removes the member whose acknowledgement an entry waits for, after which the leader's word is enough.
 func TestLeaderThatRemovesTheOnlyOtherVoterWritesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w, leader, near, far := slowLeader(t)
 		if err := w.Node(leader).Remove(t.Context(), far); err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestLeaderThatRemovesTheOnlyOtherVoterWritesFirst(t *testing.T) {
 
 // TestOnlyVoterWritesFirst lets a leader commit by its own word alone.
 func TestOnlyVoterWritesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var slow atomic.Bool
 		w := NewWorld(1, node.LAN, node.Limits{})
 		w.DiskDelay = func(string) time.Duration {

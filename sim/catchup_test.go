@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,6 +15,7 @@ import (
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 const tenMbit = 10_000_000
@@ -66,7 +66,7 @@ func TestCatchingUpOverANarrowLine(t *testing.T) {
 	const entries, size = 1200, 50_000
 	for name, away := range map[string]bool{"away": true, "behind": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w, leader, far := startNarrow(t, node.Limits{}, tenMbit)
 				if away {
 					w.Kill(far)
@@ -90,7 +90,7 @@ func TestCatchingUpOverANarrowLine(t *testing.T) {
 
 // TestSnapshotIsFollowedByTheLog: the snapshot takes over two minutes, in which the leader compacts its log at least twice.
 func TestSnapshotIsFollowedByTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w, leader, far := startNarrow(t, node.Limits{SnapshotEntries: node.MinSnapshotEntries}, 40_000)
 		w.Kill(far)
 		for batch := range 200 {

@@ -4,19 +4,19 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"quorate/node"
+	"quorate/testkit"
 )
 
 // TestSuccessionOverLongLines ends the leader's process where a request for a vote is under way for longer than a whole election takes nearby.
 func TestSuccessionOverLongLines(t *testing.T) {
 	for _, way := range []time.Duration{100 * time.Millisecond, 450 * time.Millisecond} {
 		t.Run(fmt.Sprint(way), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w := start(t, 3, node.WAN, node.Limits{})
 				lead(t, w, "m3")
 				w.Network.Slow("m1", "m2", way, 0)
@@ -60,7 +60,7 @@ func TestStallsChangeNoLeader(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w := start(t, 3, node.LAN, node.Limits{})
 				lead(t, w, "m3")
 				for round := range 10 {
@@ -76,7 +76,7 @@ func TestStallsChangeNoLeader(t *testing.T) {
 }
 
 func TestMembersThatKeepStallingReplaceASilentLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		lead(t, w, "m3")
 		(&fleet{World: w}).cutOff("m3")
@@ -91,7 +91,7 @@ func TestMembersThatKeepStallingReplaceASilentLeader(t *testing.T) {
 
 // TestWhoHasNoVoteIsNotElected lets the message of a hand-over arrive at a learner.
 func TestWhoHasNoVoteIsNotElected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		lead(t, w, "m3")
 		if err := w.Start("m4", NewClock(0, 1, 0)); err != nil {

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/fsm"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 // startGates starts a group with partitions and instances, and no writers: the test is to do everything itself.
@@ -104,7 +104,7 @@ func toldTooLate(problems []string) bool {
 
 // TestGatesAnswerFromMemory shows the course of things without faults: a transition takes two round trips, and no partition is asked for twice.
 func TestGatesAnswerFromMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		for _, i := range r.instances {
 			r.enter(t, i, "placed")
@@ -131,7 +131,7 @@ func TestGatesAnswerFromMemory(t *testing.T) {
 // TestTransitionWaitsForALostInstance cuts an instance off: the next transition waits until its lease has run out and no longer, and those after it
 // don't wait.
 func TestTransitionWaitsForALostInstance(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		lost := r.instances[0]
 		r.enter(t, lost, "placed")
@@ -159,7 +159,7 @@ func TestGateLeaseIsCountedFromBeforeAsking(t *testing.T) {
 	for _, mutant := range []GateMutant{NoGateMutant, GateCountedFromAnswer} {
 		caught := 0
 		for moment := range 10 {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				r := startGates(t, mutant)
 				lost := r.instances[0]
 				lost.clock.SetRate(1 - chrony) // Or the margin for clocks would hide the mutant.
@@ -202,7 +202,7 @@ func TestGateLeaseIsCountedFromBeforeAsking(t *testing.T) {
 
 // TestNewLeaderWaitsForOlderLeases kills the leader, whose successor can't know of the leases that it granted.
 func TestNewLeaderWaitsForOlderLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		lost := r.instances[0]
 		r.enter(t, lost, "placed")
@@ -224,7 +224,7 @@ func TestNewLeaderWaitsForOlderLeases(t *testing.T) {
 
 // TestNobodyWaitsWithoutInstances shows that a group which never had an instance makes transitions at once, also under a new leader.
 func TestNobodyWaitsWithoutInstances(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		propose(t, w.Node("m1"), withID("c", &logv1.Command{Body: &logv1.Command_CreatePartitions{CreatePartitions: &logv1.CreatePartitions{
 			Ids: []string{"p"}, Placement: "b1",
@@ -245,7 +245,7 @@ func TestNobodyWaitsWithoutInstances(t *testing.T) {
 // TestZombieDelaysEarlyCompletion takes an instance for dead while it goes on: what it lets in for as long as its lease lasts can be in flight for one
 // barrier more. Found by TestNoMisplacedWrite.
 func TestZombieDelaysEarlyCompletion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		for _, i := range r.instances {
 			r.enter(t, i, "early-0")
@@ -283,7 +283,7 @@ func TestZombieDelaysEarlyCompletion(t *testing.T) {
 
 // TestSilentInstanceIsForgotten lets an instance be silent for longer than instances are remembered.
 func TestSilentInstanceIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		r.cutOff(r.instances[0].id, r.world.IDs())
 		time.Sleep(6 * time.Minute)

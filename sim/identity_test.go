@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 func startAll(t *testing.T, w *World, ids ...string) {
@@ -82,7 +82,7 @@ func expectFatal(t *testing.T, n *leases.Node) error {
 }
 
 func TestLostDiskHasNoVoteUntilReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		for i, lost := range w.IDs() {
 			whole, lagging := w.IDs()[(i+1)%3], w.IDs()[(i+2)%3]
@@ -103,7 +103,7 @@ func TestLostDiskHasNoVoteUntilReplaced(t *testing.T) {
 }
 
 func TestTwoLostDisksFoundNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		writeWithout(t, w, "m3", "p1")
 		found := w.CopyDisk("m3")
@@ -123,7 +123,7 @@ func TestTwoLostDisksFoundNothing(t *testing.T) {
 
 // TestOldCopyHasNoVoteUntilCaughtUp copies a member of an idle group while it stands still: that it ran again is all that m3 knows.
 func TestOldCopyHasNoVoteUntilCaughtUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		if _, err := w.Node("m2").TransferLeadership(t.Context(), "m2"); err != nil {
 			t.Fatal(err)
@@ -152,7 +152,7 @@ func TestOldCopyHasNoVoteUntilCaughtUp(t *testing.T) {
 
 // TestLastDiskWithAWriteIsNotOverwritten has an old copy that nobody present can know of elect a leader.
 func TestLastDiskWithAWriteIsNotOverwritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		if _, err := w.Node("m2").TransferLeadership(t.Context(), "m2"); err != nil {
 			t.Fatal(err)
@@ -177,7 +177,7 @@ func TestLastDiskWithAWriteIsNotOverwritten(t *testing.T) {
 }
 
 func TestInitGroup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := NewWorld(0, node.LAN, node.Limits{})
 		defer w.Close()
 		voters := NewWorld(4, node.LAN, node.Limits{}).first
@@ -211,7 +211,7 @@ func TestInitGroup(t *testing.T) {
 
 // TestStrangerInAMembersPlace gives m3 the disk of another group's m3, with a higher term and a longer log.
 func TestStrangerInAMembersPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w, other := start(t, 3, node.LAN, node.Limits{}), start(t, 3, node.LAN, node.Limits{})
 		for _, to := range slices.Concat(other.IDs(), other.IDs()) {
 			if _, err := other.Node(to).TransferLeadership(t.Context(), to); err != nil {
@@ -230,7 +230,7 @@ func TestStrangerInAMembersPlace(t *testing.T) {
 
 // TestLaggingVoterFollowsWhoWasAddedAgain: m5 knows of the removal of m1 and of nothing after it, and m1 leads.
 func TestLaggingVoterFollowsWhoWasAddedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 5, node.LAN, node.Limits{})
 		n := w.Node("m2")
 		if _, err := n.TransferLeadership(t.Context(), "m2"); err != nil {
@@ -267,7 +267,7 @@ func TestLaggingVoterFollowsWhoWasAddedAgain(t *testing.T) {
 
 // TestMemberThatNeverComes is refused if it doesn't answer, and holds nothing back if it answers once and is gone.
 func TestMemberThatNeverComes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		n := w.Node(w.Leader(time.Second))
 		if err := n.AddLearner(t.Context(), "m4", addressOf("m4")); !strings.Contains(fmt.Sprint(err), "start it first") {

@@ -4,15 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"quorate/testkit"
 )
 
 // runPartitions runs one seed. What happened is shown if something was wrong.
 func runPartitions(t *testing.T, seed uint64, mutant GateMutant, length time.Duration) *PartitionResult {
 	t.Helper()
 	var result *PartitionResult
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var trace []string
 		s := PartitionScenario{Seed: seed, For: length, Calm: 5 * time.Second, Mutant: mutant}
 		s.Trace = func(format string, args ...any) {

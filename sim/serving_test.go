@@ -6,20 +6,20 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
+	"quorate/testkit"
 )
 
 // runServing runs one seed. What happened is shown if something was wrong.
 func runServing(t *testing.T, seed uint64, mutant Mutant, length time.Duration) *ServingResult {
 	t.Helper()
 	var result *ServingResult
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var trace []string
 		began := time.Now()
 		s := ServingScenario{Seed: seed, For: length, Calm: 6 * time.Second, Think: 3 * time.Second, Mutant: mutant}
@@ -97,7 +97,7 @@ func expectCaught(t *testing.T, mutant Mutant, caught bool) {
 // TestLeaseIsCountedFromBeforeAsking lets the answers to the Primary take a quarter of a second, and then cuts it off while another takes its role.
 func TestLeaseIsCountedFromBeforeAsking(t *testing.T) {
 	for _, mutant := range []Mutant{NoMutant, CountFromAnswer} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			f := startFleet(t, 5, mutant).slewApart("m1")
 			f.publish("m1", nil)
 			f.levels(10*time.Second, 255, 100)
@@ -120,7 +120,7 @@ func TestDeposedLeaderGrantsNothing(t *testing.T) {
 	for _, mutant := range []Mutant{NoMutant, Unconfirmed} {
 		caught, deposed := false, 0
 		for phase := time.Duration(0); phase < time.Second; phase += 50 * time.Millisecond {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f := startFleet(t, 3, mutant).slewApart("m1")
 				f.publish("m1", nil)
 				f.levels(10*time.Second, 255, 100)
@@ -262,7 +262,7 @@ func (f *fleet) levels(limit time.Duration, m1, m2 byte) {
 
 // TestElectionMovesNoLevel kills and changes leaders that run no server, and leaders that do hand over.
 func TestElectionMovesNoLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 5, NoMutant)
 		f.publish("m1", nil)
 		f.levels(10*time.Second, 255, 100)
@@ -299,7 +299,7 @@ func TestElectionMovesNoLevel(t *testing.T) {
 
 // TestSwapIsShort swaps the roles of reachable servers: the set is without a Healthy server for less than 100 ms each time.
 func TestSwapIsShort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 3, NoMutant)
 		f.publish("m1", nil)
 		f.levels(10*time.Second, 255, 100)
@@ -328,7 +328,7 @@ func TestSwapIsShort(t *testing.T) {
 
 // TestStandIn lets the Primary die and come back.
 func TestStandIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 3, NoMutant)
 		f.publish("m1", &quoratev1.RedundancyPolicies{StandIn: 210})
 		f.levels(10*time.Second, 255, 100)
@@ -357,7 +357,7 @@ func TestStandIn(t *testing.T) {
 
 // TestAutomaticFailover kills the Primary: the leader swaps the roles, once, and the old Primary comes back as a Backup.
 func TestAutomaticFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 3, NoMutant)
 		f.publish("m1", &quoratev1.RedundancyPolicies{Failover: "automatic"})
 		f.levels(10*time.Second, 255, 100)
@@ -386,7 +386,7 @@ func TestAutomaticFailover(t *testing.T) {
 // TestAutomaticFailoverLeavesWhoIsBack cuts the Primary off, and lets it come back before its time is over. The voters probe it rarely by then, and find
 // that out later than the leader does: the roles stay where they are.
 func TestAutomaticFailoverLeavesWhoIsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 3, NoMutant)
 		f.publish("m1", &quoratev1.RedundancyPolicies{Failover: "automatic"})
 		f.levels(10*time.Second, 255, 100)
@@ -407,7 +407,7 @@ func TestAutomaticFailoverLeavesWhoIsBack(t *testing.T) {
 // TestMemberLeavesAndComesBack takes the Primary, while nothing reaches it, out of the set and out of the group, and both back in: as a learner, which serves like any
 // other. It ends in between, and comes back with an empty disk.
 func TestMemberLeavesAndComesBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := startFleet(t, 5, NoMutant)
 		f.publish("m1", nil)
 		f.levels(10*time.Second, 255, 100)
@@ -471,7 +471,7 @@ func TestFlappingLinksDontOscillate(t *testing.T) {
 		"long":  {8 * time.Second, 8 * time.Second, &quoratev1.RedundancyPolicies{StandIn: 210}, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f := startFleet(t, 3, NoMutant)
 				f.publish("m1", c.policies)
 				f.levels(10*time.Second, 255, 100)

@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/node"
+	"quorate/testkit"
 )
 
 // TestShutdownLetsEntriesInFlightEnd stops a leader, without a hand-over, while its followers write an entry.
 func TestShutdownLetsEntriesInFlightEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		leader := w.Node(w.Leader(time.Second))
 		for _, id := range w.IDs() {

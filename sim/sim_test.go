@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"quorate/node"
+	"quorate/testkit"
 )
 
 var (
@@ -50,7 +50,7 @@ func TestFaults(t *testing.T) {
 	for i := range *seeds {
 		seed := *first + uint64(i)
 		t.Run("", func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				began := time.Now()
 				h, err := Run(Scenario{
 					Seed: seed, Members: 3 + int(seed%3)&2, For: 3 * time.Minute, Clients: 4, Think: 300 * time.Millisecond, Calm: 8 * time.Second,

@@ -2,8 +2,9 @@ package sim
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"quorate/testkit"
 )
 
 // chrony is the most by which chrony slews a clock unless it is told otherwise (maxslewrate, 83,333 ppm). It is written out, so that these tests don't
@@ -14,7 +15,7 @@ const chrony = 0.083333
 func TestSlowPrimaryUnderAFastLeader(t *testing.T) {
 	for name, leader := range map[string]string{"the leader that granted the lease": "m3", "a new leader": "m2"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f := startFleet(t, 3, NoMutant).slewApart("m1")
 				f.publish("m1", nil)
 				f.levels(10*time.Second, 255, 100)
@@ -72,7 +73,7 @@ func slowInstance(t *testing.T, r *partitionRun) *instance {
 
 // TestSlowGateUnderAFastLeader cuts an instance off under its first lease, which is granted at once: no wait at the leader adds to the margin.
 func TestSlowGateUnderAFastLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := startGates(t, NoGateMutant)
 		slow := slowInstance(t, r)
 		r.enter(t, slow, "placed")
@@ -90,7 +91,7 @@ func TestSlowGateUnderAFastLeader(t *testing.T) {
 }
 
 func TestSlowWriteEndsBeforeAFastBarrier(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		slow := slowInstance(t, startGates(t, NoGateMutant))
 		write, barrier := slow.gate.Stats().WriteTimeout.Seconds()/(1-chrony), simBarrier.Seconds()/(1+chrony)
 		if write > barrier || write < 0.99*barrier {

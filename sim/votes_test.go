@@ -3,10 +3,10 @@ package sim
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/node"
+	"quorate/testkit"
 )
 
 // TestVoteForOneWhoHadNone takes the leader away while another voter has not yet heard that a third member was given a vote, or not even that it was added. That third one alone has all
@@ -14,7 +14,7 @@ import (
 func TestVoteForOneWhoHadNone(t *testing.T) {
 	for _, missed := range []string{"its promotion", "all of it"} {
 		t.Run(missed, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				voters := 2
 				if missed == "all of it" {
 					voters = 3

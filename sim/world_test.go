@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/fsm"
@@ -14,6 +13,7 @@ import (
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // start starts a world and closes it at the end.
@@ -58,7 +58,7 @@ func withID(request string, c *logv1.Command) *logv1.Command {
 func TestReadsOfADeposedLeader(t *testing.T) {
 	for name, mutant := range map[string]bool{"confirmed": false, "mutant": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				timing := node.LAN
 				timing.RPC = 10 * time.Second
 				w := start(t, 3, timing, node.Limits{})
@@ -117,7 +117,7 @@ func TestReadsOfADeposedLeader(t *testing.T) {
 
 // TestFastClockIsCaught proves that the history would notice cluster time running fast.
 func TestFastClockIsCaught(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		h, err := Run(Scenario{Seed: 1, Members: 3, For: 20 * time.Second, Clients: 2, Think: 100 * time.Millisecond, Timing: node.LAN, Gain: 0.1})
 		if err != nil {
 			t.Fatal(err)
@@ -130,7 +130,7 @@ func TestFastClockIsCaught(t *testing.T) {
 
 // TestNoElectionUnderDelay adds 100 ms to each direction of each link, with jitter, and expects the leader to stay.
 func TestNoElectionUnderDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		leader := w.Leader(time.Second)
 		term := w.Node(leader).Local().State.Term()
@@ -166,7 +166,7 @@ func TestSilentLeader(t *testing.T) {
 		limit  time.Duration
 	}{"lan": {node.LAN, 2500 * time.Millisecond}, "wan": {node.WAN, 8 * time.Second}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w := start(t, 3, profile.timing, node.Limits{})
 				leader := w.Leader(time.Second)
 				other := w.IDs()[0]
@@ -204,7 +204,7 @@ func TestSilentLeader(t *testing.T) {
 // TestReturnAfterLongAbsence expects a member that was away for an hour to have the log again within a second: raft by itself would let it wait
 // for up to ten.
 func TestReturnAfterLongAbsence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		leader := w.Leader(time.Second)
 		away := w.IDs()[0]
@@ -229,7 +229,7 @@ func TestReturnAfterLongAbsence(t *testing.T) {
 
 // TestSnapshotInstallCompactsWatches lets a member fall behind further than the log reaches back.
 func TestSnapshotInstallCompactsWatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{SnapshotEntries: 20})
 		leader := w.Leader(time.Second)
 		away := w.IDs()[0]
@@ -267,7 +267,7 @@ func TestSnapshotInstallCompactsWatches(t *testing.T) {
 
 // TestLeaseIsAbandonedOnTime leaves a lease to the watchdog, through changes of leader, and compares with the outside clock.
 func TestLeaseIsAbandonedOnTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		h := NewHistory(0)
 		n := w.Node(w.Leader(time.Second))
@@ -310,7 +310,7 @@ func TestLeaseIsAbandonedOnTime(t *testing.T) {
 
 // TestMembersJoinAndLeave adds a learner, promotes it, removes the leader and reads the list, always by way of a member that doesn't lead.
 func TestMembersJoinAndLeave(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		// The topology that is published below needs m1 and m2.
 		leader := "m3"
@@ -370,7 +370,7 @@ func TestMembersJoinAndLeave(t *testing.T) {
 
 // TestHours runs six hours with rare faults, so that leases are left to the watchdog and nothing happens for long.
 func TestHours(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		h, err := Run(Scenario{
 			Seed: *first, Members: 3, For: 6 * time.Hour, Clients: 2, Think: 2 * time.Minute, Calm: 20 * time.Minute, Timing: relaxed,
 		})
@@ -391,7 +391,7 @@ func cutOff(w *World, id string) {
 func TestContactIsWhatWasHeard(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w := start(t, 3, node.LAN, node.Limits{})
 				id := w.Leader(time.Second)
 				if role == "follower" {
@@ -420,7 +420,7 @@ func TestContactIsWhatWasHeard(t *testing.T) {
 // TestLeaderOfAMomentKeepsItsContact has a member become the leader, and lose its place before it could commit anything: nobody has confirmed it, but it has not forgotten
 // what it heard as a follower.
 func TestLeaderOfAMomentKeepsItsContact(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := start(t, 3, node.LAN, node.Limits{})
 		id := w.IDs()[(slices.Index(w.IDs(), w.Leader(time.Second))+1)%3]
 		time.Sleep(5 * time.Second)

@@ -2,12 +2,11 @@ package testkit
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
 func TestWithinEndsWithTheConditionOrTheLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	Bubble(t, func(t *testing.T) {
 		began := time.Now()
 		if !Within(time.Minute, func() bool { return time.Since(began) > time.Second }) || time.Since(began) > 2*time.Second {
 			t.Errorf("a condition that held after a second: returned after %v", time.Since(began))

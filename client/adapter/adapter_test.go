@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // recorder notes what it is told, and fails reports as long as it has failures.
@@ -47,7 +47,7 @@ func adapterOn(r *recorder) *Adapter {
 }
 
 func TestLossIsRepeatedWithItsAgeAndConfirmedEachMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := &recorder{failures: []error{status.Error(codes.Unavailable, "gone")}}
 		a := adapterOn(r)
 		if err := a.Lost(t.Context(), time.Second, "abc"); err != nil || !slices.Equal(r.ages, []time.Duration{time.Second, time.Second + retryPause}) {

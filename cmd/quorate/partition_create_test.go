@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +15,7 @@ import (
 
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // creating takes creations, and remembers answers as a group does.
@@ -82,7 +82,7 @@ func manyIDs(n int) []string {
 }
 
 func TestCreateIsResumable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		const all = 20*fsm.MaxPartitionBatch + 1
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -124,7 +124,7 @@ func TestCreateIsResumable(t *testing.T) {
 }
 
 func TestCreateStopsAtAFailure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		// Time is virtual, and goes on only when all callers wait: those that answer together have been heard before the next answer.
 		group := &creating{ids: map[string]bool{"p03500": true}, before: func(int) error {
 			time.Sleep(time.Millisecond)

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/jepsen/lab"
 	"quorate/jepsen/wire"
+	"quorate/testkit"
 )
 
 // group is a group of which only the leader matters.
@@ -139,7 +139,7 @@ func TestReports(t *testing.T) {
 		"the run ends": {over: true, want: Report{Effect: "it moved", Healed: time.Second}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w, began := &World{}, time.Now()
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
@@ -189,7 +189,7 @@ func TestHandOversAreCounted(t *testing.T) {
 		"it leads all the same":  {"m1", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				w := &World{Group: &group{leader: "m3", next: c.next}}
 				given, stop := w.handOvers(t.Context(), "m1")
 				time.Sleep(10*lateTerm + lateTerm/2)

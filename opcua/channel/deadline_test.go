@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // pipeListener accepts one end of each pipe that a test makes, and fails with
@@ -54,7 +56,7 @@ func (l *pipeListener) dial(t testing.TB) *raw {
 
 // inBubble runs a server in virtual time.
 func inBubble(t *testing.T, limits Limits, f func(t *testing.T, s *Server, l *pipeListener, h *echo, got rejects)) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		got, h, l := make(rejects, 99), &echo{}, newPipeListener()
 		s, err := NewServer(Config{Limits: limits, Events: got.events()}, h)
 		if err != nil {

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/testkit"
 )
 
 // rig is a client at a plant.
 
 func inBubble(t *testing.T, p *plant, change func(*Config), fn func(r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := &rig{plant: p, t: t, done: make(chan error, 1)}
 		cfg := Config{
 			URL: "opc.tcp://a", Nodes: []*ua.NodeID{ua.NewNumericNodeID(1, 1), ua.NewNumericNodeID(1, 2)},

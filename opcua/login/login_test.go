@@ -8,10 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -185,7 +186,7 @@ func TestDelaysAreBounded(t *testing.T) {
 }
 
 func TestLoginsTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		u := open(t, "ada:operator:"+adaHash())
 		u.turn <- struct{}{} // Somebody's argon2 takes for ever.
 		start := time.Now()

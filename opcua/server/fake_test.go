@@ -16,6 +16,7 @@ import (
 
 	"quorate/opcua/channel"
 	"quorate/opcua/space"
+	"quorate/testkit"
 )
 
 // fakeChannel stands in for a connection. It keeps what was sent to the client.
@@ -128,7 +129,7 @@ type rig struct {
 // inBubble runs fn in a bubble of testing/synctest, in which waiting moves the clock.
 func inBubble(t *testing.T, limits Limits, fn func(t *testing.T, r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		r := newRig(t, limits)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"quorate/testkit"
 )
 
 func TestScheduleOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := newSchedule()
 		var fired []string
 		var at []time.Duration
@@ -118,7 +120,7 @@ func TestAfterKeepsThePhase(t *testing.T) {
 }
 
 func TestGridBoundsWakeUps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		// A thousand timers of 100 ms with phases of their own wake the schedule once for each place on the grid.
 		s := newSchedule()
 		wakes, last := 0, time.Duration(-1)

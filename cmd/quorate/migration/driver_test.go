@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -14,6 +13,7 @@ import (
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -26,7 +26,7 @@ func resumed(j Job) Job {
 }
 
 func TestAWholeMigration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		copier, verifier, final := &scriptedHook{lines: copyLines()}, &scriptedHook{lines: []string{"compared"}}, &scriptedHook{lines: []string{"rest"}}
 		d, events := g.driver(Options{Copy: copier, Verify: verifier, Final: final, RequireVerified: true, Note: "why"})
@@ -94,7 +94,7 @@ func TestFailedHooks(t *testing.T) {
 		stage Stage
 		phase quoratev1.PartitionPhase
 	}{{StageCopy, draining}, {StageVerify, draining}, {StageFinal, cutover}} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t)
 			o, copier, verifier, final := hooks()
 			failing := map[Stage]*scriptedHook{StageCopy: copier, StageVerify: verifier, StageFinal: final}[c.stage]
@@ -123,7 +123,7 @@ func TestFailedHooks(t *testing.T) {
 }
 
 func TestBarrierMayGrowAndEndEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // The least barrier is raised while it waits, after the last look.
+	testkit.Bubble(t, func(t *testing.T) { // The least barrier is raised while it waits, after the last look.
 		g := newGroup(t)
 		d, _ := g.driver(Options{NothingToCopy: true})
 		raised := false
@@ -145,7 +145,7 @@ func TestBarrierMayGrowAndEndEarly(t *testing.T) {
 		}
 	})
 	for _, drainedAfter := range []time.Duration{0, 5 * time.Second, time.Minute} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t)
 			d, _ := g.driver(Options{NothingToCopy: true, Early: true})
 			timer := time.AfterFunc(drainedAfter, func() {
@@ -163,7 +163,7 @@ func TestBarrierMayGrowAndEndEarly(t *testing.T) {
 			}
 		})
 	}
-	synctest.Test(t, func(t *testing.T) { // A final hook comes after the whole barrier, whatever may be early.
+	testkit.Bubble(t, func(t *testing.T) { // A final hook comes after the whole barrier, whatever may be early.
 		g := newGroup(t)
 		g.drained = true
 		final := &scriptedHook{lines: []string{"rest"}}

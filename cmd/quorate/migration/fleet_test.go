@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	logv1 "quorate/proto/quorate/log/v1"
+	"quorate/testkit"
 )
 
 // countingHook counts how many of it run at a time.
@@ -73,7 +73,7 @@ func count(ctx context.Context, t *testing.T, d *Driver, failFast bool, feed fun
 }
 
 func TestManyAtOnceWithALimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		_, h, d, feed := fleet(t, "q03", "q07")
 		results := count(t.Context(), t, d, false, feed)
 		if results[Done] != fleetSize-2 || results[Failed] != 2 || h.most != 4 {
@@ -83,7 +83,7 @@ func TestManyAtOnceWithALimit(t *testing.T) {
 }
 
 func TestFailFastBeginsNoMoreAndEndsWhatRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g, _, d, feed := fleet(t, "q01")
 		results := count(t.Context(), t, d, true, feed)
 		if results[Failed] != 1 || results[Done] != 3 || len(g.ids("begin")) != 4 {
@@ -93,7 +93,7 @@ func TestFailFastBeginsNoMoreAndEndsWhatRuns(t *testing.T) {
 }
 
 func TestInterruptionEndsAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g, h, d, feed := fleet(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 14*time.Second)
 		defer cancel()
@@ -112,7 +112,7 @@ func TestInterruptionEndsAll(t *testing.T) {
 }
 
 func TestAFeedThatFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		_, _, d, feed := fleet(t)
 		broken := errors.New("the list broke off")
 		results := map[Result]int{}

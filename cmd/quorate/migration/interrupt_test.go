@@ -5,10 +5,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // TestInterruptedAtAnyMoment ends the driver after each 100 ms of a migration. What is left is one of the phases, is what it says, and a
@@ -16,7 +16,7 @@ import (
 func TestInterruptedAtAnyMoment(t *testing.T) {
 	phases := map[quoratev1.PartitionPhase]int{}
 	for after := time.Duration(0); after <= whole; after += 100 * time.Millisecond {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t)
 			o, copier, verifier, final := hooks()
 			d, _ := g.driver(o)
@@ -61,7 +61,7 @@ func TestInterruptedInACall(t *testing.T) {
 	clean := cleanCalls(t)
 	for n := 1; n <= clean; n++ {
 		for _, what := range []fate{hangs, answerLost} {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t)
 				o, _, _, _ := hooks()
 				d, _ := g.driver(o)
@@ -96,7 +96,7 @@ func TestInterruptedInACall(t *testing.T) {
 
 // cleanCalls is how many calls a migration takes where nothing goes wrong.
 func cleanCalls(t *testing.T) (n int) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		o, _, _, _ := hooks()
 		d, _ := g.driver(o)
@@ -116,7 +116,7 @@ func TestLostCalls(t *testing.T) {
 	clean := cleanCalls(t)
 	for n := 1; n <= clean; n++ {
 		for _, what := range []fate{lost, answerLost} {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g := newGroup(t)
 				o, _, _, _ := hooks()
 				d, events := g.driver(o)
@@ -146,7 +146,7 @@ func TestLostCalls(t *testing.T) {
 }
 
 func TestPatienceEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		d, events := g.driver(Options{NothingToCopy: true})
 		g.fate = func(_ int, method string) fate {

@@ -4,17 +4,17 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // TestAbortedBySomebodyElse aborts the migration before each of the driver's calls. The driver stops its hook, says so, and never begins anew.
 func TestAbortedBySomebodyElse(t *testing.T) {
 	for n := 1; n <= cleanCalls(t); n++ {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			g := newGroup(t)
 			o, copier, _, final := hooks()
 			d, _ := g.driver(o)
@@ -62,7 +62,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 			return answered
 		}
 	}
-	synctest.Test(t, func(t *testing.T) { // Completed just before.
+	testkit.Bubble(t, func(t *testing.T) { // Completed just before.
 		g := newGroup(t)
 		d, events := g.driver(Options{NothingToCopy: true})
 		g.fate = at(g, "complete", func() { g.somebody("complete", completeOf("p1")) })
@@ -72,7 +72,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 		g.checkWhole("p1")
 		has(t, events.texts(), "was completed by somebody else: it is at west, epoch 4")
 	})
-	synctest.Test(t, func(t *testing.T) { // Cut over just before.
+	testkit.Bubble(t, func(t *testing.T) { // Cut over just before.
 		g := newGroup(t)
 		d, events := g.driver(Options{NothingToCopy: true})
 		g.fate = at(g, "cutover", func() { g.somebody("cutover", cutoverOf("p1")) })
@@ -82,7 +82,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 		g.checkWhole("p1")
 		has(t, events.texts(), "was cut over by somebody else, at epoch 3")
 	})
-	synctest.Test(t, func(t *testing.T) { // Cut over while the copy hook runs.
+	testkit.Bubble(t, func(t *testing.T) { // Cut over while the copy hook runs.
 		g := newGroup(t)
 		o, copier, _, _ := hooks()
 		o.RequireVerified = false
@@ -94,7 +94,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 			t.Fatalf("%+v, %d hooks were stopped", out, copier.gone)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // Begun just before: whoever may resume goes on, whoever may not does not.
+	testkit.Bubble(t, func(t *testing.T) { // Begun just before: whoever may resume goes on, whoever may not does not.
 		for _, resume := range []bool{true, false} {
 			g := newGroup(t)
 			d, _ := g.driver(Options{NothingToCopy: true})
@@ -107,7 +107,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 			}
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // Deleted just before.
+	testkit.Bubble(t, func(t *testing.T) { // Deleted just before.
 		g := newGroup(t)
 		d, _ := g.driver(Options{NothingToCopy: true})
 		g.fate = at(g, "begin", func() {
@@ -117,7 +117,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 			t.Errorf("%+v", out)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // Moved elsewhere just before.
+	testkit.Bubble(t, func(t *testing.T) { // Moved elsewhere just before.
 		g := newGroup(t)
 		d, _ := g.driver(Options{NothingToCopy: true})
 		g.fate = at(g, "begin", func() {
@@ -130,7 +130,7 @@ func TestMovedOnBySomebodyElse(t *testing.T) {
 }
 
 func TestWaitsForOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		d, events := g.driver(Options{RequireVerified: true})
 		ended := make(chan Outcome, 1)
@@ -166,7 +166,7 @@ func TestWaitsForOthers(t *testing.T) {
 }
 
 func TestWaitsWhileAServerIsMidApply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGroup(t)
 		g.must("publish", &logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: &logv1.PublishTopology{Topology: &quoratev1.Topology{
 			Sets: []*quoratev1.RedundantSet{{Id: "line", Mode: "WARM", Servers: []*quoratev1.RedundantServer{

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"quorate/origins/driver"
+	"quorate/testkit"
 )
 
 func nothing(*call) error { return nil }
 
 func TestCallsThatWorkQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g, began := newGate(4), time.Now()
 		var inside atomic.Int32
 		var all sync.WaitGroup
@@ -50,7 +51,7 @@ func TestGateFailsWhileAllHang(t *testing.T) {
 		"their callers left late": {5 * time.Second, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				g, began, answer := newGate(4), time.Now(), make(chan struct{})
 				defer close(answer)
 				ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
@@ -75,7 +76,7 @@ func TestGateFailsWhileAllHang(t *testing.T) {
 }
 
 func TestCancelledCallsThatWorkDoNotHang(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGate(4)
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 4 {
@@ -90,7 +91,7 @@ func TestCancelledCallsThatWorkDoNotHang(t *testing.T) {
 }
 
 func TestWorkThatWasLeftReachesNoCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		g := newGate(1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
