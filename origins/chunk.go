@@ -93,30 +93,3 @@ func (r replica) wholeInCache() bool {
 	}
 	return true
 }
-
-// chunksAtATime is how many chunks one read fetches at a time.
-const chunksAtATime = 4
-
-// readAhead holds the chunks that are being fetched before they are needed.
-type readAhead map[int64]*flight[[]byte]
-
-// take returns the flight for a chunk, which the caller leaves, and starts those for the next.
-func (ahead readAhead) take(r replica, index, lastIndex int64) *flight[[]byte] {
-	fetching := ahead[index]
-	if delete(ahead, index); fetching == nil {
-		fetching = r.fetchChunk(index)
-	}
-	for next := index + 1; next <= lastIndex && next < index+chunksAtATime; next++ {
-		if ahead[next] == nil && !r.tree.config.Cache.HasChunk(r.chunksKey(), next) {
-			ahead[next] = r.fetchChunk(next)
-		}
-	}
-	return fetching
-}
-
-func (ahead readAhead) drop() {
-	for _, fetching := range ahead {
-		fetching.leave()
-	}
-	clear(ahead)
-}

@@ -84,12 +84,12 @@ func (r replica) knownFault(pin string) error {
 }
 
 // digest reads the replica whole, unless that was done. With anew it reads from the origin whatever
-// is known and cached. The reading goes on if ctx ends, so that a later call finds it done.
+// is known and cached. Otherwise the reading goes on if ctx ends, so that a later call finds it done.
 func (r replica) digest(ctx context.Context, anew bool) (*digest, error) {
 	if d := r.knownDigest(); d != nil && !anew {
 		return d, nil
 	}
-	return r.digesting.join(r.origin, r.chunksKey(), anew, func(ctx context.Context, _ *flight[*digest]) (*digest, error) {
+	reading := r.digesting.join(r.origin, r.chunksKey(), anew, func(ctx context.Context, _ *flight[*digest]) (*digest, error) {
 		before := r.knownDigest()
 		if anew {
 			r.tree.digests.put(r.digestKey(), nil, 0)
@@ -101,18 +101,22 @@ func (r replica) digest(ctx context.Context, anew bool) (*digest, error) {
 			r.tree.digests.put(r.digestKey(), before, int(r.chunkCount())*sha256.Size)
 		}
 		return d, err
-	}).wait(ctx)
+	})
+	if anew {
+		defer reading.leave()
+	}
+	return reading.wait(ctx)
 }
 
 func (r replica) readWhole(ctx context.Context, fromOrigin bool) (*digest, error) {
 	store, key, summing := r.tree.config.Cache, r.chunksKey(), newDigester()
 	buffer := chunkBuffers.Get().(*[chunkSize]byte)
 	defer chunkBuffers.Put(buffer)
-	ahead := readAhead{}
+	ahead := r.tree.readAhead()
 	defer ahead.drop()
 	for index := range r.chunkCount() {
 		chunk := buffer[:r.chunkLength(index)]
-		if fromOrigin || ahead[index] != nil || !store.ReadChunk(key, index, 0, chunk) {
+		if fromOrigin || ahead.has(index) || !store.ReadChunk(key, index, 0, chunk) {
 			fetching := ahead.take(r, index, r.chunkCount()-1)
 			var err error
 			chunk, err = fetching.wait(ctx)

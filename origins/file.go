@@ -74,7 +74,7 @@ func (t *Tree) open(ctx context.Context, who pki.Role, path string, options Open
 	if chosen.Directory {
 		return nil, fmt.Errorf("%q %w", "/"+path, ErrIsDirectory)
 	}
-	f := &File{query: q, info: q.describe(chosen), version: chosen.version(), current: chosen.replica, sums: chosen.knownDigest(), ahead: readAhead{}}
+	f := &File{query: q, info: q.describe(chosen), version: chosen.version(), current: chosen.replica, sums: chosen.knownDigest(), ahead: t.readAhead()}
 	if q.pin != "" && (f.sums == nil || f.sums.sha256 != q.pin) {
 		return nil, fmt.Errorf("%q: %w", "/"+path, ErrPinMismatch)
 	}
@@ -183,7 +183,7 @@ func (f *File) piece(ctx context.Context, buffer *[chunkSize]byte, index int64, 
 	if f.last != nil && f.lastIndex == index && f.current.usable() {
 		return f.last[from:to], nil
 	}
-	if f.ahead[index] == nil {
+	if !f.ahead.has(index) {
 		found := f.fromCache(f.current, buffer, index, from, to)
 		if !found {
 			for _, r := range f.knownReplicas(f.version) {

@@ -12,8 +12,8 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// keepEvery lies between two passes over the subtrees to keep; after one that missed something,
-// settleTime does.
+// keepEvery lies between two passes over the subtrees to keep; after the first one that missed
+// something, settleTime does.
 const keepEvery = time.Minute
 
 // keeping is one such pass.
@@ -46,10 +46,12 @@ func (t *Tree) keep() {
 		}
 		t.config.Cache.Keep(k.keys)
 		problem := ""
-		switch again = nil; {
-		case k.missed > 0:
+		if k.missed > 0 {
 			// Every viewer sees this, so the path is in the log only.
 			problem = fmt.Sprintf("%d files or directories to keep are not in the cache; the member's log names the first", k.missed)
+		}
+		switch again = nil; {
+		case problem != "" && problem != reported:
 			again = time.After(settleTime)
 		case wanted:
 			again = time.After(keepEvery)

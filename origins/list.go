@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// MaxPageEntries bounds a page of a directory, and MaxPageBytes the text in it.
+	// MaxPageEntries bounds a page of a directory.
 	MaxPageEntries = 1000
-	MaxPageBytes   = 1 << 20
+	// MaxPageBytes bounds the text in it.
+	MaxPageBytes = 1 << 20
 	// pagingAge is up to which age a listing serves the pages after the first, so that a large
 	// directory is not listed again and again while it is read.
 	pagingAge = time.Minute

@@ -56,6 +56,7 @@ type Tree struct {
 	digests  *memo[cache.Key, *digest]
 	reusable *memo[cache.Key, []piece]
 	hedges   hedgeBudget
+	ahead    chan struct{}
 
 	conflicts                                 conflicts
 	reads, staleReads, failedReads, failovers atomic.Uint64
@@ -98,6 +99,7 @@ func New(config Config) *Tree {
 		listings: newMemo[question, *listing](listingMemory),
 		digests:  newMemo[cache.Key, *digest](digestMemory),
 		reusable: newMemo[cache.Key, []piece](reusableMemory),
+		ahead:    make(chan struct{}, MaxChunksAhead),
 		keepNow:  make(chan struct{}, 1),
 		changed:  make(chan struct{}),
 		watchers: make(map[*watcher]bool),

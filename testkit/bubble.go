@@ -10,7 +10,7 @@ import (
 // Bubble is synctest.Test, on one processor under the race detector. Go 1.26 runs all timers of a
 // bubble in one context of the detector, and two that fire at the same instant on two processors
 // end the process with "ThreadSanitizer: CHECK failed" (https://go.dev/issue/78156). The detector
-// goes by what is synchronized, so it finds races on one processor too.
+// goes by what is synchronised, so it finds races on one processor too.
 func Bubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	if raceDetector {
