@@ -60,7 +60,7 @@ type connection struct {
 }
 
 // connect prepares the connections; none is opened before the first call.
-func (o *options) connect() (*connection, error) {
+func (o *options) connect(more ...grpc.DialOption) (*connection, error) {
 	transport, err := o.transportCredentials()
 	if err != nil {
 		return nil, err
@@ -68,12 +68,13 @@ func (o *options) connect() (*connection, error) {
 	c := &connection{endpoints: o.endpoints, timeout: o.timeout, pause: firstPause}
 	for _, endpoint := range o.endpoints {
 		// A proxy from the environment is not used: members are in the plant's own network.
-		member, err := grpc.NewClient("passthrough:///"+endpoint,
+		member, err := grpc.NewClient("passthrough:///"+endpoint, append([]grpc.DialOption{
 			grpc.WithTransportCredentials(transport),
 			grpc.WithNoProxy(),
 			grpc.WithDisableServiceConfig(),
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)))
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)),
+		}, more...)...)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("--addr %s: %w", endpoint, err)

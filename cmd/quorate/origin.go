@@ -25,6 +25,7 @@ of them hold is read from the best that answers. Commands that take an ID are ab
 	cmd.AddCommand(newOriginLs(o), newOriginStat(o), newOriginCat(o), newOriginGet(o), newOriginRoute(o), newOriginWatch(o))
 	cmd.AddCommand(newOriginHealth(o), newOriginCheck(o), newOriginVerify(o), newOriginPin(o), newOriginUnpin(o), newOriginPins(o))
 	cmd.AddCommand(newOriginSwitch(o, true), newOriginSwitch(o, false), newOriginUnregister(o))
+	cmd.AddCommand(newOriginMount(o))
 	return cmd
 }
 

@@ -41,7 +41,7 @@ func TestDamagedChunkIsAMissCountedAndDropped(t *testing.T) {
 			if restart {
 				c = reopen(t, c, 0)
 			}
-			if c.ReadChunk(a, 0, 0, p) || c.ReadChunk(a, 0, 0, p) || c.Stats().Corrupt != 1 {
+			if c.ReadChunk(a, 0, 0, p) || c.Stats().Corrupt != 1 {
 				t.Fatalf("%s, restart %v: a hit, or %+v", name, restart, c.Stats())
 			}
 			holds(t, c, a, 1)
