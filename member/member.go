@@ -24,6 +24,9 @@ import (
 	"quorate/node"
 	"quorate/opcua/endpoint"
 	"quorate/opcua/server"
+	"quorate/origins"
+	"quorate/origins/cache"
+	"quorate/origins/relay"
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -44,6 +47,12 @@ type Member struct {
 	rpc     *rpc.Server
 	opcua   *endpoint.Endpoint
 	metrics *telemetry.Metrics
+
+	// tree is the files of all origins; registry tells it which those are.
+	tree     *origins.Tree
+	cache    *cache.Cache
+	relay    *relay.Relay
+	registry *registryFeed
 
 	// stopManager ends the manager's loop.
 	stopManager context.CancelFunc
@@ -111,28 +120,14 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.relay = relay.New(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
 	}
-	var health *tls.Config
-	if credentials != nil {
-		// Any member of this site: which one it is, is for the OPC UA half of the probe to say.
-		health = credentials.MemberClientTLS("")
-	}
-	applier, err := s.applier()
-	if err != nil {
+	if err := p.openOrigins(m); err != nil {
 		return nil, err
 	}
-	manager, err := redundancy.New(redundancy.Config{
-		Member: s.Member, Group: m.node, ApplicationURI: s.OPCUA.ApplicationURI, EndpointURL: s.OPCUA.EndpointURL, Logger: p.logger, Metrics: m.metrics,
-		Prober:  redundancy.NewProber(redundancy.ProberConfig{Certificate: application.certificate, TLS: health}),
-		Applier: applier,
-		Settings: redundancy.Settings{
-			ProbeInterval: s.Redundancy.ProbeInterval, ProbeTimeout: s.Redundancy.ProbeTimeout,
-			FailedSamples: s.Redundancy.FailedSamples, GoodSamples: s.Redundancy.GoodSamples,
-			RecoverDwell: s.Redundancy.RecoverDwell, SelfTestNode: s.Redundancy.SelfTestNode,
-		},
-	})
+	manager, err := p.newManager(m, credentials, application)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +137,8 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
-		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.ncmpRoutes(m),
+		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.routes(m),
+		Files: &rpc.Files{Tree: m.tree, Current: m.registry.current, Health: m.relay.Health},
 	})
 	if err != nil {
 		return nil, err
@@ -161,6 +157,30 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	p.undo = append(p.undo, func() error { return m.opcua.Shutdown(context.Background()) })
 	return m, nil
+}
+
+// newManager makes the manager of the member's ServiceLevel.
+func (p *parts) newManager(m *Member, credentials *pki.Credentials, application *application) (*redundancy.Manager, error) {
+	s := p.settings
+	var health *tls.Config
+	if credentials != nil {
+		// Any member of this site: which one it is, is for the OPC UA half of the probe to say.
+		health = credentials.MemberClientTLS("")
+	}
+	applier, err := s.applier()
+	if err != nil {
+		return nil, err
+	}
+	return redundancy.New(redundancy.Config{
+		Member: s.Member, Group: m.node, ApplicationURI: s.OPCUA.ApplicationURI, EndpointURL: s.OPCUA.EndpointURL, Logger: p.logger, Metrics: m.metrics,
+		Prober:  redundancy.NewProber(redundancy.ProberConfig{Certificate: application.certificate, TLS: health}),
+		Applier: applier,
+		Settings: redundancy.Settings{
+			ProbeInterval: s.Redundancy.ProbeInterval, ProbeTimeout: s.Redundancy.ProbeTimeout,
+			FailedSamples: s.Redundancy.FailedSamples, GoodSamples: s.Redundancy.GoodSamples,
+			RecoverDwell: s.Redundancy.RecoverDwell, SelfTestNode: s.Redundancy.SelfTestNode,
+		},
+	})
 }
 
 // openPage makes the web page of a member. It is served by the member's HTTP listener, and lets its visitors in by the one door.

@@ -107,13 +107,19 @@ func (s scraped) table() string {
 func TestMetricsOfARunningMember(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
 	defer cancel()
-	all := devSettings(t, 2)
+	dir := t.TempDir()
+	all := devSettings(t, 2, "origins.directories="+dir)
 	m, s := run(t, all[0]), all[0]
 	run(t, all[1])
 	publishSet(ctx, t, m, all)
+	writeFile(t, dir+"/recipe", []byte("flour"))
+	registerLocal(t, "a", dir, m)
+	if code, body := getFile(t, s, "/a/recipe"); code != http.StatusOK {
+		t.Fatal(code, body)
+	}
 	testkit.Eventually(t, "m1 is the Primary, sees m2, and the roll-out is done", func() bool {
 		now, state := scrapeMember(ctx, t, s).values, m.node.Local().State
-		return now["ot_opcua_service_level"] == 255 && now[`ot_opcua_peer_reachable{peer="m2"}`] == 1 &&
+		return now["ot_opcua_service_level"] == 255 && now[`ot_opcua_peer_reachable{peer="m2"}`] == 1 && now[`quorate_origin_state{origin="a"}`] == 1 &&
 			state.Rollouts()[0].GetState() == quoratev1.RolloutState_ROLLOUT_STATE_DONE
 	})
 	placePartition(ctx, t, m)
@@ -141,8 +147,8 @@ func TestMetricsOfARunningMember(t *testing.T) {
 
 	for series, want := range map[string]float64{
 		"ot_opcua_service_level": 255, "ot_opcua_apply_in_progress": 0, `ot_opcua_peer_reachable{peer="m2"}`: 1, "quorate_ready": 1,
-		"quorate_gate_wait_duration_seconds_count": 1,
-		`quorate_raft_members{suffrage="voter"}`:   2, "quorate_redundancy_adopted_generation": 1, `quorate_opcua_limit{of="sessions"}`: 4000,
+		"quorate_gate_wait_duration_seconds_count": 1, "quorate_file_reads_total": 1, `quorate_origin_fetched_bytes_total{origin="a"}`: 5,
+		`quorate_raft_members{suffrage="voter"}`: 2, "quorate_redundancy_adopted_generation": 1, `quorate_opcua_limit{of="sessions"}`: 4000,
 	} {
 		if got, ok := before.values[series]; !ok || got != want {
 			t.Errorf("%s is %v (shown: %t), want %v", series, got, ok, want)

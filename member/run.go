@@ -13,6 +13,7 @@ import (
 func (m *Member) start(p *parts) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopManager = cancel
+	m.running.Go(func() { m.trimCache(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },
@@ -48,7 +49,7 @@ func (m *Member) Stop(ctx context.Context) error {
 	m.stopping.Store(true)
 	errs := []error{named("opcua", m.opcua.Shutdown(ctx))}
 	m.page.Close() // Its streams have no end by themselves.
-	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)))
+	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)), named("origins", m.closeOrigins()))
 	m.stopManager()
 	errs = append(errs, named("node", m.node.Shutdown(ctx)), named("metrics", m.metrics.Shutdown(ctx)))
 	m.running.Wait()

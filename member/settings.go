@@ -44,9 +44,13 @@ type Settings struct {
 	Redundancy redundancySettings `koanf:"redundancy"`
 	Adapters   adapterSettings    `koanf:"adapters"`
 	Outbox     outboxSettings     `koanf:"outbox"`
+	Origins    originSettings     `koanf:"origins"`
 	Log        logSettings        `koanf:"log"`
 	Clock      clockSettings      `koanf:"clock"`
 	Upgrade    upgradeSettings    `koanf:"upgrade"`
+
+	// file is the configuration file, if there is one. It is no setting.
+	file string
 }
 
 // listenSettings are one listener: where it listens, and what others connect to where that differs.
@@ -153,6 +157,7 @@ func defaultSettings(dev bool) Settings {
 		},
 		Adapters: defaultAdapterSettings(),
 		Outbox:   defaultOutboxSettings(),
+		Origins:  defaultOriginSettings(),
 		Log:      logSettings{Level: "info", Format: "text"},
 		Upgrade:  upgradeSettings{CommandVersion: fsm.CommandVersion},
 	}
@@ -187,7 +192,7 @@ func LoadSettings(file string, environment, flags []string) (*Settings, error) {
 			return nil, err
 		}
 	}
-	return decodeSettings(k)
+	return decodeSettings(k, file)
 }
 
 func newKoanf() *koanf.Koanf { return koanf.New(".") }
@@ -201,7 +206,7 @@ func (s source) Read() (map[string]any, error) { return s, nil }
 // ReadBytes is the other half of koanf.Provider, for sources that need a parser.
 func (s source) ReadBytes() ([]byte, error) { return nil, errors.New("parsed already") }
 
-func decodeSettings(k *koanf.Koanf) (*Settings, error) {
+func decodeSettings(k *koanf.Koanf, file string) (*Settings, error) {
 	// Whether it is dev decides other defaults, so it is looked at first.
 	s := defaultSettings(false)
 	if err := decode(k, &s); err != nil {
@@ -211,6 +216,7 @@ func decodeSettings(k *koanf.Koanf) (*Settings, error) {
 	if err := decode(k, &s); err != nil {
 		return nil, err
 	}
+	s.file = file
 	s.derive()
 	if err := s.check(); err != nil {
 		return nil, err
@@ -221,7 +227,7 @@ func decodeSettings(k *koanf.Koanf) (*Settings, error) {
 func decode(k *koanf.Koanf, into *Settings) error {
 	err := k.UnmarshalWithConf("", into, koanf.UnmarshalConf{DecoderConfig: &mapstructure.DecoderConfig{
 		TagName: "koanf", Result: into, ErrorUnused: true, WeaklyTypedInput: true,
-		DecodeHook: mapstructure.ComposeDecodeHookFunc(mapstructure.StringToTimeDurationHookFunc(), parseBootstrap),
+		DecodeHook: mapstructure.ComposeDecodeHookFunc(mapstructure.StringToTimeDurationHookFunc(), parseBootstrap, parsePathList),
 	}})
 	if err == nil {
 		return nil
@@ -295,7 +301,7 @@ func ParseSettings(raw []byte) (*Settings, error) {
 	if err := k.Load(source(tree), nil); err != nil {
 		return nil, err
 	}
-	return decodeSettings(k)
+	return decodeSettings(k, "")
 }
 
 // unknownKeys returns the paths that are in the tree and not in the type.
@@ -308,7 +314,9 @@ func unknownKeys(path string, tree any, t reflect.Type) []string {
 		}
 		fields := map[string]reflect.Type{}
 		for i := range t.NumField() {
-			fields[t.Field(i).Tag.Get("koanf")] = t.Field(i).Type
+			if t.Field(i).IsExported() {
+				fields[t.Field(i).Tag.Get("koanf")] = t.Field(i).Type
+			}
 		}
 		for _, key := range sortedKeys(node) {
 			if field, ok := fields[key]; ok {
@@ -338,7 +346,7 @@ func SettingKeys() map[string]bool {
 			at := input.Path(path, field.Tag.Get("koanf"))
 			if field.Type.Kind() == reflect.Struct {
 				walk(at, field.Type)
-			} else {
+			} else if field.IsExported() {
 				keys[at] = true
 			}
 		}

@@ -205,6 +205,9 @@ func (s *Settings) Effective() map[string]any {
 	var walk func(path string, v reflect.Value)
 	walk = func(path string, v reflect.Value) {
 		for i := range v.NumField() {
+			if !v.Type().Field(i).IsExported() {
+				continue
+			}
 			at := input.Path(path, v.Type().Field(i).Tag.Get("koanf"))
 			switch value := v.Field(i).Interface().(type) {
 			case time.Duration:

@@ -57,7 +57,7 @@ func TestFlagsOverEnvironmentOverFile(t *testing.T) {
 	want.TLS = tlsSettings{CA: "ca.pem", Cert: "m1.pem", Key: "m1.key"}
 	want.Bootstrap = []bootstrapMember{{"m1", "10.0.0.1:7301"}, {"m3", "10.0.0.3:7301"}}
 	want.Redundancy.ProbeInterval, want.Redundancy.FailedSamples, want.Redundancy.RecoverDwell = time.Second, 5, 2*time.Minute
-	want.Log.Level = "debug"
+	want.Log.Level, want.file = "debug", file
 	if !reflect.DeepEqual(*s, want) {
 		t.Errorf("settings are\n%+v\nwant\n%+v", *s, want)
 	}

@@ -126,6 +126,8 @@ func toStatus(err error) (st *status.Status, known bool) {
 		return validationStatus(fields), true
 	case errors.As(err, &failed) && failures[failed.Kind].reason != "":
 		return newStatus(failures[failed.Kind], failureMessage(failed), nil), true
+	case fileFailure(err).reason != "":
+		return newStatus(fileFailure(err), fileMessage(err), nil), true
 	case errors.As(err, &own):
 		// This comes after the group's failures, because one of those may wrap the status of a call between members.
 		return own.GRPCStatus(), true

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/textproto"
+	"slices"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -31,9 +32,10 @@ const (
 	idleTimeout       = 2 * time.Minute
 	// inProcessBuffer is that of the connection between the gateway and the services, for each direction.
 	inProcessBuffer = 256 << 10
-	// eventsPath is the one path whose answer has no end.
-	eventsPath = "/v1/events"
 )
+
+// streamPaths are the paths whose answers have no end, or may take any time.
+var streamPaths = []string{"/v1/events", "/v1/devices:watch", "/v1/devices:watchAudits", "/v1/files:watch", "/v1/files:verify"}
 
 //go:embed openapi/quorate.swagger.json
 var openAPI []byte
@@ -207,7 +209,7 @@ func (s *Server) rest(gateway *runtime.ServeMux) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, s.config.Limits.MaxBodyBytes)
-		if r.URL.Path == eventsPath {
+		if slices.Contains(streamPaths, r.URL.Path) {
 			w = newStreamWriter(w, s.config.Limits.WriteTimeout)
 		}
 		gateway.ServeHTTP(w, r.WithContext(withCaller(r.Context(), who)))

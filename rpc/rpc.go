@@ -96,6 +96,8 @@ type Config struct {
 	Metrics *telemetry.Metrics
 	// Page is the web page. Nil means that there is none.
 	Page Page
+	// Files is what FileService serves. Nil means that it answers Unimplemented.
+	Files *Files
 	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is
 	// told who calls, gets a bounded body, and goes to the group by InProcess.
 	Routes map[string]func(w http.ResponseWriter, r *http.Request, who pki.Identity)

@@ -34,6 +34,7 @@ var services = []service{
 	{&quoratev1.PartitionService_ServiceDesc, quoratev1.RegisterPartitionServiceHandler, func(s *Server) any { return &partitionService{server: s} }},
 	{&quoratev1.GateService_ServiceDesc, quoratev1.RegisterGateServiceHandler, func(s *Server) any { return &gateService{server: s} }},
 	{&quoratev1.SnapshotService_ServiceDesc, quoratev1.RegisterSnapshotServiceHandler, func(s *Server) any { return &snapshotService{server: s} }},
+	{&quoratev1.FileService_ServiceDesc, quoratev1.RegisterFileServiceHandler, func(s *Server) any { return &fileService{server: s} }},
 	{&quoratev1.AdapterService_ServiceDesc, quoratev1.RegisterAdapterServiceHandler, func(s *Server) any { return &adapterService{server: s} }},
 	{&quoratev1.DeviceService_ServiceDesc, quoratev1.RegisterDeviceServiceHandler, func(s *Server) any { return &deviceService{server: s} }},
 	{&quoratev1.OriginService_ServiceDesc, quoratev1.RegisterOriginServiceHandler, func(s *Server) any { return &originService{server: s} }},
