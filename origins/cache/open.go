@@ -43,6 +43,11 @@ func Open(cfg Config) (*Cache, error) {
 	return c, nil
 }
 
+// None returns a cache that holds nothing, for a member that must do without the one it can't open.
+func None() *Cache {
+	return &Cache{closed: true, content: newShelf("", 0), metadata: newShelf("", 0)}
+}
+
 func lockDir(dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
