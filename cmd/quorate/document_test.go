@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,10 +18,15 @@ const plantYAML = `
 sets:
   - id: line-a
     mode: WARM
-    policies: {max_servers: 2}
+    policies: {max_servers: 2, failover: automatic, failover_after: 15s}
     servers:
       - {member: m1, application_uri: "urn:a", endpoint_url: "opc.tcp://127.0.0.1:1", role: Primary}
       - {member: m2, applicationUri: "urn:b", endpointUrl: "opc.tcp://127.0.0.1:2", role: Backup}
+origins:
+  - {id: nas, type: nfs, priority: 0, enabled: false, nfs: {path: /mnt/nas}, health: {timeout: 250ms}}
+subtrees:
+  - {path: /recipes, maxStale: 12h, keep: true}
+  - {path: /firmware, max_stale: 0s}
 `
 
 func TestParsesYAMLAndJSONAlike(t *testing.T) {
@@ -43,6 +49,12 @@ func TestParsesYAMLAndJSONAlike(t *testing.T) {
 	}
 	if got := fromYAML.GetSets()[0].GetServers()[1].GetApplicationUri(); got != "urn:b" {
 		t.Errorf("application_uri %q", got)
+	}
+	if o := fromYAML.GetOrigins()[0]; o.Priority == nil || o.Enabled == nil || o.GetHealth().GetTimeout().AsDuration() != 250*time.Millisecond {
+		t.Errorf("origin %v", o)
+	}
+	if s := fromYAML.GetSubtrees(); s[0].GetMaxStale().AsDuration() != 12*time.Hour || s[1].GetMaxStale() == nil {
+		t.Errorf("subtrees %v", s)
 	}
 }
 
