@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -41,9 +42,11 @@ const (
 	renewal
 	// report is a change without request id that says how things are, so that it may be sent again.
 	report
+	// files is a read of the tree over the origins, which each member answers for itself.
+	files
 )
 
-func (k kind) toLeader() bool { return k != read }
+func (k kind) toLeader() bool { return k != read && k != files }
 
 // kindOf says how a call may be repeated, by the form that all requests of quorate.v1 have.
 func kindOf(method string, request any) kind {
@@ -55,6 +58,9 @@ func kindOf(method string, request any) kind {
 		return report
 	case quoratev1.TopologyService_PlanTopology_FullMethodName, healthpb.Health_Check_FullMethodName, healthpb.Health_List_FullMethodName:
 		return read
+	}
+	if strings.HasPrefix(method, "/"+quoratev1.FileService_ServiceDesc.ServiceName+"/") {
+		return files
 	}
 	switch request.(type) {
 	case interface{ GetRequestId() string }:
@@ -125,6 +131,8 @@ type attempts struct {
 	delay time.Duration
 	// unknown says that an attempt may have done what was asked for.
 	unknown bool
+	// lastRound says that no member is asked twice any more.
+	lastRound bool
 }
 
 // next returns whom to ask next, after a pause if everybody was asked.
@@ -142,6 +150,9 @@ func (a *attempts) next(ctx context.Context) (*endpoint, error) {
 		if e := a.client.pick(a.kind, a.tried); e != nil {
 			a.tried[e] = true
 			return e, nil
+		}
+		if a.lastRound {
+			return nil, a.last
 		}
 		if len(a.tried) == 0 {
 			if err := a.client.awaitReady(ctx); err != nil {
@@ -172,13 +183,19 @@ func left(ctx context.Context) time.Duration {
 func (a *attempts) send(ctx context.Context, e *endpoint, method string, request, reply any, opts []grpc.CallOption) error {
 	if a.kind != once && a.client.others(e) {
 		limit := a.client.options.AttemptTimeout
-		if a.kind == read {
+		switch a.kind {
+		case read:
 			// So a caller in a hurry, too, has time for another member if the first is frozen.
 			limit = min(limit, left(ctx)/2)
+		case files:
+			limit = max(limit, leastFileAttempt, left(ctx)/2)
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
+	}
+	if err := checkKnowsOrigins(ctx, e, request); err != nil {
+		return err
 	}
 	return e.conn.Invoke(ctx, method, request, reply, opts...)
 }
@@ -195,12 +212,16 @@ const (
 	notDone
 	// ambiguous: may be done.
 	ambiguous
+	// elsewhere: the member works, but its origins don't; another may reach them, or have a copy.
+	elsewhere
 )
 
 func verdictOf(e *Error) verdict {
 	switch {
 	case e.Reason == ReasonUnknownOutcome:
 		return ambiguous
+	case e.Reason == ReasonOriginsUnavailable, e.Reason == ReasonAbsenceNotProven:
+		return elsewhere
 	case e.Code == codes.Unavailable && e.answered():
 		return notDone
 	case e.Code == codes.Unavailable, e.Code == codes.DeadlineExceeded, e.Code == codes.Canceled:
@@ -226,11 +247,15 @@ func (a *attempts) judge(ctx context.Context, e *endpoint, err error) error {
 		a.client.succeeded(e)
 		return failure
 	}
+	if v == elsewhere {
+		a.last, a.lastRound = failure, true
+		return nil
+	}
 	if ctx.Err() == nil && v == ambiguous && !failure.answered() && failure.Code != codes.Unavailable {
 		failure.Message = "the member did not answer in time"
 	}
 	a.delay = failure.RetryDelay
-	if a.last == nil || failure.answered() || !a.last.answered() || v == ambiguous && a.kind != read {
+	if a.last == nil || failure.answered() || !a.last.answered() || v == ambiguous && a.kind.toLeader() {
 		// An answer says more than the lack of one from a later member, unless that leaves a change open.
 		a.last = failure
 	}
@@ -353,7 +378,7 @@ func (s *clientStream) RecvMsg(m any) error {
 	}
 	e := errorFrom(st, err)
 	e.Endpoint = s.endpoint.address
-	if v := verdictOf(e); v != final && v != busy && s.caller.Err() == nil {
+	if v := verdictOf(e); (v == notDone || v == ambiguous) && s.caller.Err() == nil {
 		s.client.failed(s.endpoint)
 	}
 	return e

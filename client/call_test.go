@@ -35,6 +35,7 @@ func TestEveryMethodHasItsKind(t *testing.T) {
 	special := map[string]kind{
 		"TransferLeadership": once, "AddLearner": once, "InitGroup": once, "ReplaceMember": once, "PromoteMember": once, "RemoveMember": once, "RenewGate": renewal, "PlanTopology": read,
 		"ReportHeartbeats": report, "ReportLevels": report, "ConfirmDevices": report, "AnswerAudit": report,
+		"ListFiles": files, "StatFile": files, "RouteFile": files, "GetOriginHealth": files, "CheckOrigins": files,
 	}
 	seen := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("quorate.v1", func(file protoreflect.FileDescriptor) bool {
@@ -84,6 +85,8 @@ func TestReasonsAreThoseOfTheGroup(t *testing.T) {
 		ReasonNotYetSupported: fsm.ReasonNotYetSupported, ReasonUnknownInstance: fsm.ReasonUnknownInstance, ReasonUnknownMember: fsm.ReasonUnknownMember, ReasonStaleSession: fsm.ReasonStaleSession, ReasonInstanceTaken: fsm.ReasonInstanceTaken,
 		ReasonUnknownAdapter: fsm.ReasonUnknownAdapter, ReasonUnknownDevice: fsm.ReasonUnknownDevice, ReasonDeviceTaken: fsm.ReasonDeviceTaken,
 		ReasonStaleRegistration: fsm.ReasonStaleRegistration, ReasonStaleAudit: fsm.ReasonStaleAudit,
+		ReasonUnknownOrigin: fsm.ReasonUnknownOrigin, ReasonOriginExists: fsm.ReasonOriginExists, ReasonOriginDeclared: fsm.ReasonOriginDeclared,
+		ReasonOriginChanged: fsm.ReasonOriginChanged, ReasonAdministratorNeeded: fsm.ReasonAdministratorNeeded,
 	} {
 		if ours != theirs {
 			t.Errorf("%s is %s in the group", ours, theirs)

@@ -216,10 +216,3 @@ func (c *Client) Adapters() quoratev1.AdapterServiceClient {
 
 // Devices returns the device service.
 func (c *Client) Devices() quoratev1.DeviceServiceClient { return quoratev1.NewDeviceServiceClient(c) }
-
-// Origins is the service for the registry of origins and the pins.
-func (c *Client) Origins() quoratev1.OriginServiceClient { return quoratev1.NewOriginServiceClient(c) }
-
-// Files is the service for the tree over all origins. A read that breaks is for the caller to open
-// again, with the version and the offset that he has: any member goes on with it.
-func (c *Client) Files() quoratev1.FileServiceClient { return quoratev1.NewFileServiceClient(c) }

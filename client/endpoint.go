@@ -17,6 +17,9 @@ import (
 const (
 	// maxAnswerBytes bounds one answer. Members bound theirs at 2 MiB and one item.
 	maxAnswerBytes = 16 << 20
+	// streamWindow and connectionWindow are how much a member may send ahead: some pieces of a file.
+	streamWindow     = 8 << 20
+	connectionWindow = 32 << 20
 	// keepaliveTime and keepaliveTimeout find out a peer that has vanished. Members refuse those that ask more often than every 5 s.
 	keepaliveTime    = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
@@ -57,6 +60,8 @@ func (c *Client) addEndpoint(address, member string, given bool) error {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)),
+		grpc.WithInitialWindowSize(streamWindow),
+		grpc.WithInitialConnWindowSize(connectionWindow),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: redialLeast, Multiplier: 1.6, Jitter: 0.2, MaxDelay: redialMost},
@@ -137,7 +142,7 @@ func (c *Client) pick(k kind, tried map[*endpoint]bool) *endpoint {
 	for i := range c.endpoints {
 		e := c.endpoints[(start+i)%len(c.endpoints)]
 		if usable(e) {
-			if !k.toLeader() {
+			if k == read {
 				c.current = e
 			}
 			return e

@@ -50,6 +50,23 @@ const (
 	ReasonDeviceTaken       = "DEVICE_TAKEN"       // details: adapter
 	ReasonStaleRegistration = "STALE_REGISTRATION" // details: number, chunks
 	ReasonStaleAudit        = "STALE_AUDIT"        // details: audit
+
+	ReasonUnknownOrigin       = "UNKNOWN_ORIGIN"
+	ReasonOriginExists        = "ORIGIN_EXISTS"
+	ReasonOriginDeclared      = "ORIGIN_DECLARED"
+	ReasonOriginChanged       = "ORIGIN_CHANGED" // details: current_revision
+	ReasonAdministratorNeeded = "ADMINISTRATOR_NEEDED"
+
+	ReasonFileNotFound = "FILE_NOT_FOUND"
+	// ReasonAbsenceNotProven: the origins that answered lack the file, and one did not answer.
+	ReasonAbsenceNotProven   = "ABSENCE_NOT_PROVEN"
+	ReasonOriginsUnavailable = "ORIGINS_UNAVAILABLE"
+	ReasonVersionChanged     = "VERSION_CHANGED"
+	ReasonPinMismatch        = "PIN_MISMATCH"
+	ReasonFileCorrupt        = "FILE_CORRUPT"
+	ReasonIsDirectory        = "IS_DIRECTORY"
+	ReasonNotADirectory      = "NOT_A_DIRECTORY"
+	ReasonWatchEnded         = "WATCH_ENDED"
 )
 
 // errClientClosed means that the client was closed.

@@ -28,6 +28,9 @@ type fakeMember struct {
 	quoratev1.UnimplementedMemberServiceServer
 	quoratev1.UnimplementedEventServiceServer
 	quoratev1.UnimplementedGateServiceServer
+	quoratev1.UnimplementedTopologyServiceServer
+	quoratev1.UnimplementedOriginServiceServer
+	quoratev1.UnimplementedFileServiceServer
 	id, address string
 	server      *grpc.Server
 	// answer is asked for each call, counted from 1; nil means success.
@@ -206,6 +209,9 @@ func (m *fakeMember) listen(t *testing.T, address string, transport credentials.
 	quoratev1.RegisterEventServiceServer(server, m)
 	quoratev1.RegisterGateServiceServer(server, m)
 	quoratev1.RegisterDeviceServiceServer(server, m)
+	quoratev1.RegisterTopologyServiceServer(server, m)
+	quoratev1.RegisterOriginServiceServer(server, m)
+	quoratev1.RegisterFileServiceServer(server, m)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
