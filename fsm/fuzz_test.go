@@ -32,6 +32,8 @@ func FuzzApplyEntry(f *testing.F) {
 		setPartitionSettings("g10", &quoratev1.PartitionSettings{DrainBarrier: durationpb.New(time.Hour), MinDrainBarrier: durationpb.New(time.Hour),
 			EarlyFloor: &durationpb.Duration{}, GateTtl: durationpb.New(MinGateTTL)}),
 		registerInstance("g11", "i-1", "session-0000000000"), removeInstance("g12", "i-1", "session-9876543210", true), forgetInstance("i-1", "session-9876543210"),
+		originCommand(f, `register_origin { origin { `+sftpOrigin+` } }`), originCommand(f, `pin_file { key: "/a" pin { path: "/A" } }`),
+		originCommand(f, `publish_with_origins { publish { expected_generation: 2 topology { origins { `+s3Origin+` } subtrees { path: "/a" } } } }`),
 		publish("f6", 2, &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{{}, {Id: "x", Mode: "TRANSPARENT"}}}),
 	} {
 		b, err := proto.Marshal(&logv1.Entry{Clock: uint64(11 * time.Minute), LeaderApplied: 9, Commands: []*logv1.Command{c, c, {Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}}}})

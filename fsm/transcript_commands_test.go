@@ -92,7 +92,7 @@ func (n *transcript) entry(t *testing.T, d *datadriven.TestData) *logv1.Entry {
 		if times > 1 && c.RequestId != "" {
 			c.RequestId += "." + strconv.FormatUint(i, 10)
 		}
-		c.Actor = &quoratev1.Actor{Name: text(d, "actor", "ann"), Role: "operator", Address: "10.0.0.7:5511"}
+		c.Actor = &quoratev1.Actor{Name: text(d, "actor", "ann"), Role: text(d, "as", "operator"), Address: "10.0.0.7:5511"}
 		c.WallTime = timestamppb.New(wallStart.Add(n.reading))
 		e.Commands = append(e.Commands, c)
 	}

@@ -90,7 +90,8 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 // reasons reads the reasons of refusals out of the sources, without those that only the node gives, and those that take too many records for a transcript:
 // the tests whose names end in AreBounded show them.
 func reasons(t *testing.T) []string {
-	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations, ReasonTooManyAdapters, ReasonTooManyDevices}
+	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations,
+		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins}
 	var found []string
 	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
@@ -194,6 +195,8 @@ func (n *transcript) query(t *testing.T, d *datadriven.TestData) string {
 			break
 		}
 		out.WriteString("accepted\n")
+	case "origins":
+		formatRegistry(&out, s)
 	case "declared":
 		for _, m := range s.AllMaintenance() {
 			fmt.Fprintln(&out, formatMaintenance(m))

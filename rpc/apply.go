@@ -61,7 +61,9 @@ func (a *applyService) RollbackApply(ctx context.Context, request *quoratev1.Rol
 	if err != nil {
 		return nil, err
 	}
-	outcome, err := a.server.propose(ctx, request.GetRequestId(), fsm.PublishCommand(&logv1.PublishTopology{ExpectedGeneration: request.GetExpectedGeneration(), Topology: draft, ForceSet: request.GetSet()}))
+	outcome, err := a.server.propose(ctx, request.GetRequestId(), fsm.PublishCommand(&logv1.PublishTopology{
+		ExpectedGeneration: request.GetExpectedGeneration(), Topology: draft, ForceSet: request.GetSet(),
+	}))
 	if err != nil {
 		return nil, err
 	}

@@ -107,6 +107,9 @@ func withoutSecrets(m proto.Message) proto.Message {
 		// Devices have private properties.
 		return &quoratev1.RegisterDevicesRequest{RequestId: r.GetRequestId(), Adapter: r.GetAdapter(), Registration: r.GetRegistration(), TakeOver: r.GetTakeOver()}
 	}
+	if cleared := withoutWrongOrigins(m); cleared != nil {
+		return cleared
+	}
 	if !mayHaveSecrets(m.ProtoReflect().Descriptor()) {
 		return m
 	}

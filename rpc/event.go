@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"quorate/fsm"
+	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -20,11 +21,8 @@ type eventService struct {
 // eventBody is the oneof whose fields are the kinds of events.
 var eventBody = (&quoratev1.Event{}).ProtoReflect().Descriptor().Oneofs().ByName("body")
 
-// kindFilter returns the kinds to send; nil means all.
-func kindFilter(kinds []string) (map[protoreflect.Name]bool, error) {
-	if len(kinds) == 0 {
-		return nil, nil
-	}
+// kindFilter returns the kinds to send to the caller.
+func kindFilter(ctx context.Context, kinds []string) (map[protoreflect.Name]bool, error) {
 	wanted := make(map[protoreflect.Name]bool, len(kinds))
 	for i, kind := range kinds {
 		name := protoreflect.Name(kind)
@@ -33,13 +31,17 @@ func kindFilter(kinds []string) (map[protoreflect.Name]bool, error) {
 		}
 		wanted[name] = true
 	}
+	for i := 0; len(kinds) == 0 && i < eventBody.Fields().Len(); i++ {
+		wanted[eventBody.Fields().Get(i).Name()] = true
+	}
+	if callerFrom(ctx).role < pki.RoleOperator {
+		// Pins name files, and ListPins needs this role too.
+		delete(wanted, "pin_changed")
+	}
 	return wanted, nil
 }
 
 func wants(wanted map[protoreflect.Name]bool, event *quoratev1.Event) bool {
-	if wanted == nil {
-		return true
-	}
 	field := event.ProtoReflect().WhichOneof(eventBody)
 	return field != nil && wanted[field.Name()]
 }
@@ -75,7 +77,7 @@ func restricted(event *quoratev1.Event, ids []string) *quoratev1.Event {
 // WatchEvents streams events in order. The header of each message tells the revision up to which everything has been
 // sent, so a watch that broke resumes from the one after it.
 func (e *eventService) WatchEvents(request *quoratev1.WatchEventsRequest, stream quoratev1.EventService_WatchEventsServer) error {
-	wanted, err := kindFilter(request.GetKinds())
+	wanted, err := kindFilter(stream.Context(), request.GetKinds())
 	if err != nil {
 		return err
 	}
@@ -117,7 +119,7 @@ const defaultEvents = 64
 
 // ListEvents goes back through what this member remembers.
 func (e *eventService) ListEvents(ctx context.Context, request *quoratev1.ListEventsRequest) (*quoratev1.ListEventsResponse, error) {
-	wanted, err := kindFilter(request.GetKinds())
+	wanted, err := kindFilter(ctx, request.GetKinds())
 	if err != nil {
 		return nil, err
 	}

@@ -42,6 +42,28 @@ func composedTopology(t *quoratev1.Topology) *quoratev1.Topology {
 	return t
 }
 
+// withoutWrongOrigins returns what may be recorded of a request with an origin that is not valid, as
+// that may be for a password in it. Of other requests it returns nil.
+func withoutWrongOrigins(m proto.Message) proto.Message {
+	switch r := m.(type) {
+	case *quoratev1.RegisterOriginRequest:
+		if fsm.CheckOrigin(r.GetOrigin()) != nil {
+			return &quoratev1.RegisterOriginRequest{RequestId: r.GetRequestId()}
+		}
+	case *quoratev1.UpdateOriginRequest:
+		if fsm.CheckOrigin(r.GetOrigin()) != nil {
+			return &quoratev1.UpdateOriginRequest{RequestId: r.GetRequestId(), ExpectedRevision: r.GetExpectedRevision()}
+		}
+	case *quoratev1.PublishTopologyRequest:
+		if fsm.CheckDeclarations(r.GetTopology()) != nil {
+			r = proto.CloneOf(r)
+			r.Topology.Origins = nil
+			return r
+		}
+	}
+	return nil
+}
+
 // change proposes a command whose answer is a header.
 func (o *originService) change(ctx context.Context, requestID string, c *logv1.Command) (*quoratev1.ResponseHeader, error) {
 	outcome, err := o.server.propose(ctx, requestID, c)

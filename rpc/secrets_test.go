@@ -41,6 +41,8 @@ func (j *logBuffer) String() string {
 func TestSecretsAreMarked(t *testing.T) {
 	telling := regexp.MustCompile(`session|secret|password|token|private|key$`)
 	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|ApplyLease\.key|(Private)?PropertiesEntry\.key|private_properties)$`) // Private properties: TestPrivatePropertiesAreNotForViewers.
+	// An origin has the names of secrets, and the public half of an S3 key: TestMisplacedPasswordGoesNowhere.
+	names := regexp.MustCompile(`Origin\.(\w+_secret|access_key)$`)
 	seen := map[protoreflect.FullName]bool{}
 	secrets := 0
 	var walk func(d protoreflect.MessageDescriptor)
@@ -51,7 +53,8 @@ func TestSecretsAreMarked(t *testing.T) {
 		seen[d.FullName()] = true
 		for i := range d.Fields().Len() {
 			field := d.Fields().Get(i)
-			if telling.MatchString(string(field.Name())) && !secret(field) && !harmless.MatchString(string(field.FullName())) {
+			if telling.MatchString(string(field.Name())) && !secret(field) && !harmless.MatchString(string(field.FullName())) &&
+				!names.MatchString(string(field.FullName())) {
 				t.Errorf("%s looks like a secret and is not marked debug_redact", field.FullName())
 			}
 			if secret(field) {

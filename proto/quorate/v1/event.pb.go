@@ -396,7 +396,7 @@ type Event_OriginChanged struct {
 }
 
 type Event_PinChanged struct {
-	// Without a digest where the pin was removed.
+	// Without a digest where the pin was removed. Viewers are not told.
 	PinChanged *Pin `protobuf:"bytes,51,opt,name=pin_changed,json=pinChanged,proto3,oneof"`
 }
 
