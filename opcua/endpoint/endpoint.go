@@ -10,6 +10,7 @@
 // tells of levels, the group of everything else, and a new topology changes the nodes without a restart. The Server object tells of levels,
 // roles, roll-outs, applies and partitions by events too (events*.go), and has the method by which an administrator declares maintenance (methods.go).
 // Where a policy says so, clients are kept out of a server that they should not use (evict.go).
+// The health of origins (origin.go) and their files (file*.go) are this member's own, and come from its tree.
 package endpoint
 
 import (
@@ -32,6 +33,7 @@ import (
 	"quorate/opcua/nodeset"
 	"quorate/opcua/server"
 	"quorate/opcua/space"
+	"quorate/origins"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 	"quorate/telemetry"
@@ -110,6 +112,9 @@ type Config struct {
 	// SetMaintenance is behind the method RequestServerStateChange. Without it the Server object has no such method.
 	SetMaintenance MaintenanceFunc
 
+	// Tree is behind the folders Origins and Files. Without it there are none.
+	Tree *origins.Tree
+
 	// Version is shown in BuildInfo.
 	Version string
 	// ShutdownNotice is for how long the end is announced before sessions are closed, 0 to MaxShutdownNotice.
@@ -154,7 +159,9 @@ type Endpoint struct {
 
 	partitions *space.Collection
 	devices    *space.Collection
-	counted    time.Duration // cluster time when the running barriers were pushed last; follow's own
+	origins    *space.Collection
+	health     atomic.Pointer[quoratev1.MemberOrigins] // as it was last seen, with the origins by id
+	counted    time.Duration                           // cluster time when the running barriers were pushed last; follow's own
 
 	ending  atomic.Pointer[ending] // nil while it runs
 	pushed  atomic.Pointer[pushed]
@@ -201,6 +208,7 @@ func New(cfg Config) (*Endpoint, error) {
 		ProductURI:      productURI,
 		ApplicationName: applicationName(cfg.Member),
 		Space:           e.space,
+		Branch:          cfg.branch(),
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
 		Methods:         e.methods(),
@@ -237,6 +245,10 @@ func New(cfg Config) (*Endpoint, error) {
 	e.running.Go(func() { e.follow(ctx) })
 	e.running.Go(func() { e.followPartitions(ctx, events) })
 	e.running.Go(func() { e.followDevices(ctx) })
+	if cfg.Tree != nil {
+		e.lookAtOrigins() // For the first client.
+		e.running.Go(func() { e.followOrigins(ctx) })
+	}
 	return e, nil
 }
 
@@ -252,7 +264,10 @@ func (e *Endpoint) makeSpace() error {
 	if e.devices, err = e.deviceCollection(); err != nil {
 		return err
 	}
-	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, e.devices, standard); err != nil {
+	if e.origins, err = e.originCollection(); err != nil {
+		return err
+	}
+	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, e.devices, e.origins, standard); err != nil {
 		return err
 	}
 	if err := e.table.Edit(func(edit *space.Edit) error {

@@ -350,9 +350,9 @@ func within(t testing.TB) context.Context {
 }
 
 // connect opens a session of a third-party client, which is ready for subscriptions.
-func connect(t testing.TB, endpoint string) *gopcua.Client {
+func connect(t testing.TB, endpoint string, options ...gopcua.Option) *gopcua.Client {
 	t.Helper()
-	c, err := gopcua.NewClient(endpoint, gopcua.AutoReconnect(false))
+	c, err := gopcua.NewClient(endpoint, append(options, gopcua.AutoReconnect(false))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,6 +26,10 @@ func (e *Endpoint) stateNodes(b *builder) {
 	e.topologyNodes(b)
 	e.partitionNodes(b)
 	b.object(quorateKey, space.Organizes, devicesKey, "Devices", id.FolderType)
+	if e.cfg.Tree != nil {
+		e.originNodes(b)
+		fileNodes(b)
+	}
 }
 
 // stateFor is the replicated state that a value shows: one for all values of a request, so that what belongs together is read together.
