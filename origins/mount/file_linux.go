@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -92,7 +93,9 @@ func (f *file) fetch(request context.Context, offset int64) syscall.Errno {
 		}
 		switch reasonOf(err) {
 		case reasonNotProven:
-			return syscall.EIO
+			// The file was there, so it is this member that lacks an origin.
+			st, _ := status.New(codes.Unavailable, status.Convert(err).Message()).WithDetails(&errdetails.ErrorInfo{Reason: reasonUnavailable})
+			return st.Err()
 		case "FILE_NOT_FOUND", "IS_DIRECTORY", "NOT_A_DIRECTORY":
 			return syscall.ESTALE
 		}

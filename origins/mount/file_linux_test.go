@@ -63,11 +63,12 @@ func TestReadsAnywhereAtOnceAreExact(t *testing.T) {
 func TestLossOfTheMemberIsAPause(t *testing.T) {
 	data := random(1, 30*piece)
 	for name, fail := range map[string]func(context.Context, *member) error{
-		"killed":      func(ctx context.Context, m *member) error { go m.server.Stop(); <-ctx.Done(); return ctx.Err() },
-		"silent":      func(ctx context.Context, _ *member) error { <-ctx.Done(); return ctx.Err() },
-		"busy":        func(context.Context, *member) error { return refusal(codes.ResourceExhausted, "BUSY") },
-		"cut off":     func(context.Context, *member) error { return refusal(codes.Unavailable, "ORIGINS_UNAVAILABLE") },
-		"not updated": func(context.Context, *member) error { return refusal(codes.Unimplemented, "") },
+		"killed":       func(ctx context.Context, m *member) error { go m.server.Stop(); <-ctx.Done(); return ctx.Err() },
+		"silent":       func(ctx context.Context, _ *member) error { <-ctx.Done(); return ctx.Err() },
+		"busy":         func(context.Context, *member) error { return refusal(codes.ResourceExhausted, "BUSY") },
+		"cut off":      func(context.Context, *member) error { return refusal(codes.Unavailable, "ORIGINS_UNAVAILABLE") },
+		"never saw it": func(context.Context, *member) error { return refusal(codes.Unavailable, "ABSENCE_NOT_PROVEN") },
+		"not updated":  func(context.Context, *member) error { return refusal(codes.Unimplemented, "") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStorage(map[string][]byte{"/a": data})
