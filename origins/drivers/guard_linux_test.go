@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -178,6 +179,9 @@ func TestNothingInOriginLeadsToMembersFiles(t *testing.T) {
 	m.link("/srv/files/directory", "../keys")
 	for _, dir := range []string{"keys", "etc", "secrets"} {
 		must(t, os.Link(m.top+"/srv/"+dir+"/key", m.top+"/srv/files/hard-"+dir))
+	}
+	for i := range maxOwnFiles - 1 {
+		write(t, fmt.Sprint(m.top, "/srv/keys/", i), private)
 	}
 	must(t, os.Link(m.top+"/srv/files/key", m.top+"/srv/files/hard"))
 	for _, d := range []driver.Driver{m.open(localAt(m.top + "/srv/files")), m.open(nfsAt(m.top + "/srv/files"))} {

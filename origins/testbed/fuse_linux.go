@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -26,8 +27,8 @@ type FUSE struct {
 
 	mu      sync.Mutex
 	mounted bool
-	sweeper *exec.Cmd
-	sweep   io.WriteCloser
+	// dismiss ends the sweeper, which unmounts unless it is told that this is done.
+	dismiss func(done bool) error
 }
 
 // StartFUSE is MountFUSE for a test, at a new mount point, until the test ends. Without FUSE the
@@ -49,10 +50,6 @@ func StartFUSE(t testing.TB, dir string) *FUSE {
 	return f
 }
 
-// sweep unmounts when the process that serves the mount dies without a word. It does so by force,
-// as a process that has a call waiting for its own answer can't even exit.
-const sweep = `trap : TERM INT; read word; [ "$word" ] || umount -cfl "$1" || fusermount3 -uz "$1"`
-
 // MountFUSE shows dir at path, which it makes. This process serves the mount.
 func MountFUSE(dir, path string) (*FUSE, error) {
 	if _, err := program("fusermount3", "fuse3"); err != nil {
@@ -65,12 +62,8 @@ func MountFUSE(dir, path string) (*FUSE, error) {
 	if err := errors.Join(device.Close(), os.MkdirAll(path, 0o755)); err != nil {
 		return nil, err
 	}
-	f := &FUSE{Path: path, dir: dir, sweeper: exec.Command("sh", "-c", sweep, "sh", path)}
-	f.sweeper.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
-	if f.sweep, err = f.sweeper.StdinPipe(); err != nil {
-		return nil, err
-	}
-	if err := f.sweeper.Start(); err != nil {
+	f := &FUSE{Path: path, dir: dir}
+	if f.dismiss, err = startSweeper(path); err != nil {
 		return nil, err
 	}
 	if err := f.Remount(); err != nil {
@@ -134,11 +127,44 @@ func (f *FUSE) Close() error {
 	err := f.Vanish()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.sweeper.ProcessState != nil {
-		return err
+	if f.dismiss != nil {
+		err = errors.Join(err, f.dismiss(err == nil))
+		f.dismiss = nil
 	}
-	if err == nil {
-		_, err = io.WriteString(f.sweep, "done\n")
+	return err
+}
+
+// startSweeper starts a process that unmounts when this one dies. It does so by force, as a process
+// with a call that waits for its own answer can't even exit, nor close the sweeper's pipe.
+func startSweeper(path string) (dismiss func(done bool) error, err error) {
+	const script = `trap : TERM; echo; read word; [ "$word" ] || umount -cfl "$1" || fusermount3 -uz "$1"`
+	sweeper := exec.Command("sh", "-c", script, "sh", path)
+	sweeper.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
+	in, err := sweeper.StdinPipe()
+	if err != nil {
+		return nil, err
 	}
-	return errors.Join(err, f.sweep.Close(), f.sweeper.Wait())
+	out, err := sweeper.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	started, ended := make(chan error), make(chan error, 1)
+	go func() {
+		// The signal comes when the thread that started it ends, so that must be none that can hang.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := sweeper.Start()
+		if err == nil {
+			_, err = out.Read(make([]byte, 1)) // It has set its trap.
+		}
+		started <- err
+		ended <- sweeper.Wait()
+	}()
+	return func(done bool) (err error) {
+		if done {
+			_, err = io.WriteString(in, "done\n")
+		}
+		_ = in.Close() // Wait may have done so.
+		return errors.Join(err, <-ended)
+	}, <-started
 }

@@ -139,6 +139,20 @@ func TestTagOfOneReplicaHoldsAtAnother(t *testing.T) {
 	})
 }
 
+func TestOriginThatHangsDelaysNoNewVersionForLong(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.a.Put("file", []byte(digits), old)
+		tag := r.get(200, "/files/file").tag()
+		r.a.Put("file", []byte("new"), old.Add(time.Hour))
+		r.b.SetFault(faulty.Hang)
+		began := time.Now()
+		r.get(200, "/files/file?fresh", "If-None-Match", tag).is("new")
+		if took := time.Since(began); took > compareFor {
+			r.Errorf("it took %v", took)
+		}
+	})
+}
+
 func TestStaleAnswersAreMarkedOrRefused(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.a.Put("file", []byte(digits), old)

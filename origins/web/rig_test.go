@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/test/bufconn"
@@ -19,6 +18,7 @@ import (
 	"quorate/origins/drivers/faulty"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 // old is a time at which a file has long settled. A bubble begins in 2000.
@@ -46,7 +46,7 @@ type rig struct {
 func inRig(t *testing.T, test func(*rig)) {
 	for _, protocol := range []string{"http1", "http2"} {
 		t.Run(protocol, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				l := bufconn.Listen(64 << 10)
 				test(newRig(t, l, protocol, func(ctx context.Context, _, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
 			})
