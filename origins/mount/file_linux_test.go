@@ -61,6 +61,7 @@ func TestReadsAnywhereAtOnceAreExact(t *testing.T) {
 }
 
 func TestLossOfTheMemberIsAPause(t *testing.T) {
+	t.Parallel()
 	data := random(1, 30*piece)
 	for name, fail := range map[string]func(context.Context, *member) error{
 		"killed":       func(ctx context.Context, m *member) error { go m.server.Stop(); <-ctx.Done(); return ctx.Err() },
@@ -79,7 +80,11 @@ func TestLossOfTheMemberIsAPause(t *testing.T) {
 				}
 				return nil
 			})
-			dir, _ := serve(t, Config{Patience: 6 * time.Second}, one, two)
+			var cfg Config
+			if name == "silent" {
+				cfg.Patience = 10 * time.Second
+			}
+			dir, _ := serve(t, cfg, one, two)
 			reads(t, dir+"/a", data)
 			if two.reads.Load() == 0 {
 				t.Fatal("the second member was not asked")
@@ -101,8 +106,9 @@ func TestPauseLastsUntilAMemberIsBack(t *testing.T) {
 }
 
 func TestPatienceEnds(t *testing.T) {
+	t.Parallel()
 	m := newMember(t, newStorage(map[string][]byte{"/a": {1}}))
-	dir, _ := serve(t, Config{Patience: 2 * time.Second}, m)
+	dir, _ := serve(t, Config{Patience: 4 * time.Second}, m)
 	f := open(t, dir+"/a")
 	m.server.Stop()
 	_, err := io.ReadAll(f)
@@ -110,6 +116,7 @@ func TestPatienceEnds(t *testing.T) {
 }
 
 func TestSignalEndsAPause(t *testing.T) {
+	t.Parallel()
 	m := newMember(t, newStorage(map[string][]byte{"/a": {1}}))
 	dir, _ := serve(t, Config{Patience: time.Hour}, m)
 	m.failAt("read", 0, refusal(codes.Unavailable, ""))
@@ -198,6 +205,7 @@ func TestFileIsNotWholeWithoutItsTrailer(t *testing.T) {
 }
 
 func TestStreamEndsWhenItsFileIsClosedOrIdle(t *testing.T) {
+	t.Parallel()
 	data := random(1, 80*piece)
 	for _, patience := range []time.Duration{time.Hour, 10 * time.Second} {
 		m := newMember(t, newStorage(map[string][]byte{"/a": data}))
