@@ -100,16 +100,16 @@ func count(n uint64) string {
 	return text
 }
 
-// size writes a number of bytes in the largest unit that fits.
+// size writes a number of bytes in the largest unit that fits, as the command line does.
 func size(bytes int64) string {
-	if bytes < 1000 {
+	if bytes < 1024 {
 		return fmt.Sprintf("%d B", bytes)
 	}
-	value, units := float64(bytes)/1000, "kMGTPE"
-	for value >= 999.95 {
-		value, units = value/1000, units[1:]
+	value, units := float64(bytes)/1024, "KMGTPE"
+	for value >= 1024 {
+		value, units = value/1024, units[1:]
 	}
-	return fmt.Sprintf("%.1f %cB", value, units[0])
+	return fmt.Sprintf("%.1f %ciB", value, units[0])
 }
 
 // bandRow is a row of the table of bands, for people.

@@ -153,9 +153,10 @@ func originAlarms(members []*quoratev1.MemberOrigins) (alarms []alert) {
 		}
 	}
 	for _, place := range slices.Sorted(maps.Keys(places)) {
-		who := places[place]
-		alarms = append(alarms, alert{Tone: toneBad, Title: "All origins at " + place + " are unhealthy", Text: fmt.Sprintf(
-			"%s %s what is cached of it, marked as stale.", strings.Join(who, ", "), plural(len(who), "serves", "serve"))})
+		alarms = append(alarms, alert{
+			Tone: toneBad, Title: "All origins at " + place + " are unhealthy",
+			Text: "as seen by " + strings.Join(places[place], ", ") + ". What is served of their files from a cache is marked as stale.",
+		})
 	}
 	for _, m := range members {
 		if m.GetKeepError() != "" {

@@ -63,11 +63,11 @@ func originAnswers() map[string]proto.Message {
 func TestThePageOfOrigins(t *testing.T) {
 	page := serve(t, operator, Limits{}).get(t, "/ui/origins")
 	page.wants(t, http.StatusOK,
-		"<h1>Origins</h1>", `href="/files/"`, "All origins at /firmware are unhealthy</strong>: m1, m2 serve", "m2 lacks files that it is to keep</strong>: the cache is too small",
+		"<h1>Origins</h1>", `href="/files/"`, "All origins at /firmware are unhealthy</strong>: as seen by m1, m2.", "m2 lacks files that it is to keep</strong>: the cache is too small",
 		`data-label="m1" class="seen"><span class="level good"><span class="band">healthy</span></span> <span class="line">12 ms`, ">relayed<",
 		`data-label="m2" class="seen"><span class="level bad"><span class="band">unhealthy`, "connection refused",
 		`data-label="m3" class="seen"><span class="level unknown"><span class="band">no answer`, "it was not reached", "not known yet",
-		`"Reads" class="number">12,345<`, `"Stale" class="number">77<`, `"Fail-overs" class="number">31<`, `1.5 MB <span class="muted">of 10.0 GB`,
+		`"Reads" class="number">12,345<`, `"Stale" class="number">77<`, `"Fail-overs" class="number">31<`, `1.4 MiB <span class="muted">of 9.3 GiB`,
 		`"Met by" class="id">m1, m2<`, "/firmware/plc.bin", strings.Repeat("ef", 32), `href="/ui/origins?after=%2Fb%26c#pins-title">More`,
 	)
 	page.lacks(t, "could not be rendered", "since <time")
