@@ -20,6 +20,7 @@ import {
 } from "node-opcua-client";
 
 import { attempt } from "./attempt.mjs";
+import { fetchFile } from "./files.mjs";
 import { watch } from "./partitions.mjs";
 import { steps } from "./services.mjs";
 
@@ -324,6 +325,11 @@ const scenarios = {
   // Browses the folder of partitions, and follows one of them.
   async partitions() {
     await withSession({}, (session) => watch(session, options, say, readline.createInterface({ input: process.stdin })));
+  },
+
+  // Finds a file by its browse path, and reads it.
+  async file() {
+    await withSession({}, async (session) => say(await fetchFile(session, options)));
   },
 
   // Takes every step through the services, and says how each ended.
