@@ -87,6 +87,9 @@ func TestReasonsAreThoseOfTheGroup(t *testing.T) {
 		ReasonStaleRegistration: fsm.ReasonStaleRegistration, ReasonStaleAudit: fsm.ReasonStaleAudit,
 		ReasonUnknownOrigin: fsm.ReasonUnknownOrigin, ReasonOriginExists: fsm.ReasonOriginExists, ReasonOriginDeclared: fsm.ReasonOriginDeclared,
 		ReasonOriginChanged: fsm.ReasonOriginChanged, ReasonAdministratorNeeded: fsm.ReasonAdministratorNeeded,
+		ReasonFileNotFound: rpc.ReasonFileNotFound, ReasonAbsenceNotProven: rpc.ReasonAbsenceNotProven, ReasonOriginsUnavailable: rpc.ReasonOriginsUnavailable,
+		ReasonVersionChanged: rpc.ReasonVersionChanged, ReasonPinMismatch: rpc.ReasonPinMismatch, ReasonFileCorrupt: rpc.ReasonFileCorrupt,
+		ReasonIsDirectory: rpc.ReasonIsDirectory, ReasonNotADirectory: rpc.ReasonNotADirectory, ReasonWatchEnded: rpc.ReasonWatchEnded, ReasonWatchTooSlow: rpc.ReasonWatchTooSlow,
 	} {
 		if ours != theirs {
 			t.Errorf("%s is %s in the group", ours, theirs)

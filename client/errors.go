@@ -67,6 +67,7 @@ const (
 	ReasonIsDirectory        = "IS_DIRECTORY"
 	ReasonNotADirectory      = "NOT_A_DIRECTORY"
 	ReasonWatchEnded         = "WATCH_ENDED"
+	ReasonWatchTooSlow       = "WATCH_TOO_SLOW"
 )
 
 // errClientClosed means that the client was closed.
