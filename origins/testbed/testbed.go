@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -163,6 +164,21 @@ func (s *Server) Resume() {
 	if s.running != nil {
 		s.running.resume()
 	}
+}
+
+// Connections returns how many connections to the server are open.
+func (s *Server) Connections() int {
+	const established = "01"
+	table, _ := os.ReadFile("/proc/net/tcp")
+	// A set, since a row may come twice while the table changes.
+	clients := map[string]bool{}
+	for row := range strings.Lines(string(table)) {
+		f := strings.Fields(row)
+		if len(f) > 3 && strings.HasSuffix(f[1], fmt.Sprintf(":%04X", s.Port)) && f[3] == established {
+			clients[f[2]] = true
+		}
+	}
+	return len(clients)
 }
 
 // Log returns the end of what the server has printed.
