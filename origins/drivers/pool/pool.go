@@ -102,7 +102,7 @@ func (c *connection) stuck() bool            { return c.abandoned > 0 && c.silen
 
 func (c *connection) close() {
 	c.cancel()
-	c.Conn.Close()
+	c.Close()
 }
 
 // New returns the driver. It connects when it is first called.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/origins/driver"
+	"quorate/testkit"
 )
 
 // fake is a server in virtual time. A Stat of "slow" takes an hour, and one of "breaks" fails.
@@ -166,7 +167,7 @@ func want(t *testing.T, err, want error) {
 }
 
 func bubble(t *testing.T, connections int, test func(*testing.T, *fake, driver.Driver)) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f := &fake{password: "first"}
 		test(t, f, f.open(t, connections))
 	})

@@ -25,7 +25,7 @@ type hostKeys []ssh.PublicKey
 // knownKeys picks the keys of an address from lines of known_hosts. Package knownhosts reads only
 // files, and does not tell which types of keys to ask the server for.
 func knownKeys(lines []string, address string) (hostKeys, error) {
-	name := strings.ToLower(knownhosts.Normalize(address))
+	name := strings.ToLower(knownhosts.Normalize(address)) //nolint:misspell // The library's name.
 	var keys, revoked hostKeys
 	for i, line := range lines {
 		for rest := []byte(line); ; {

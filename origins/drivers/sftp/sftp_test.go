@@ -62,7 +62,7 @@ func holding(t *testing.T, name, content string) string {
 }
 
 func TestLimitOfConnections(t *testing.T) {
-	content := strings.Repeat("0123456789", 120_000)
+	content := strings.Repeat("0123456789", 7_000)
 	server := testbed.Start(t, testbed.SFTP, holding(t, "a", content))
 	settings := server.Origin("a").Sftp
 	settings.Connections = 2

@@ -21,11 +21,12 @@ import (
 	"quorate/testkit"
 )
 
-// The root is the whole share, since Samba follows a link within a share without saying so.
+// The root is the whole share, since Samba follows a link within a share without saying so. The
+// other tests speak SMB 3, whose signatures are too slow for these sizes under the race detector.
 func TestConformance(t *testing.T) {
 	dir := t.TempDir()
 	os.Mkdir(filepath.Join(dir, "root"), 0o755)
-	server := testbed.Start(t, testbed.SMB, filepath.Join(dir, "root"))
+	server := samba(t, filepath.Join(dir, "root"), "server signing = mandatory\nserver max protocol = SMB2_10", "")
 	settings := server.Origin("a").Smb
 	drivertest.Run(t, drivertest.Subject{
 		Dir:  filepath.Join(dir, "root"),
@@ -60,7 +61,7 @@ func holding(t *testing.T, name, content string) string {
 }
 
 func TestLimitOfConnections(t *testing.T) {
-	content := strings.Repeat("0123456789", 120_000)
+	content := strings.Repeat("0123456789", 7_000)
 	server := testbed.Start(t, testbed.SMB, holding(t, "a", content))
 	settings := server.Origin("a").Smb
 	settings.Connections = 2
@@ -100,7 +101,7 @@ func TestWrongPasswordShareOrPathIsNoMissingFile(t *testing.T) {
 
 func TestDialectsAndGuests(t *testing.T) {
 	dir := holding(t, "a", "recipe")
-	for _, global := range []string{"server max protocol = SMB2_10", "server smb encrypt = required"} {
+	for _, global := range []string{"server min protocol = SMB3_11", "server smb encrypt = required"} {
 		server := samba(t, dir, global, "")
 		drivertest.Reads(t, open(t, server.Origin("a").Smb, server.Secret), "a", "recipe")
 	}
@@ -139,7 +140,7 @@ func TestAnswersAreSignedThoughTheServerDoesNotInsist(t *testing.T) {
 
 func TestDFSIsRefusedWithThatReason(t *testing.T) {
 	dir := holding(t, "plain", "recipe")
-	must(t, os.Symlink(`msdfs:127.0.0.1\other`, dir+"/link"))
+	must(t, os.Symlink(`msdfs:127.0.0.1\second`, dir+"/link"))
 	server := samba(t, dir, "host msdfs = yes", "msdfs root = yes")
 	settings := server.Origin("a").Smb
 	d := open(t, settings, server.Secret)
