@@ -28,7 +28,9 @@ func (c *Cache) makeRoom(evictions int) bool {
 	if err := syscall.Statfs(c.dir, &disk); err != nil || disk.Blocks == 0 {
 		return true // the write will tell
 	}
-	lack := (int64(disk.Blocks/freeShare)-int64(disk.Bavail))*int64(disk.Bsize) + c.writing.Load() //nolint:unconvert // Bsize differs by system.
+	// The size is that by which df counts: blocks that are reserved for others are no part of it.
+	size := disk.Blocks - disk.Bfree + disk.Bavail
+	lack := (int64(size/freeShare)-int64(disk.Bavail))*int64(disk.Bsize) + c.writing.Load() //nolint:unconvert // Bsize differs by system.
 	if lack <= 0 {
 		return true
 	}
