@@ -81,7 +81,7 @@ func parseTopology(raw []byte) (*quoratev1.Topology, error) {
 func parseDocument(raw []byte, kind string, into proto.Message) (map[string]any, error) {
 	tree, err := input.ParseYAML(raw)
 	if err != nil {
-		return nil, fmt.Errorf("not a YAML or JSON document: %s", input.Clip(err.Error(), maxParserText))
+		return nil, fmt.Errorf("not a YAML or JSON document: %s%s", input.Clip(err.Error(), maxParserText), likelyCause(raw))
 	}
 	if tree == nil {
 		return nil, fmt.Errorf("the %s document is empty", kind)
@@ -99,6 +99,25 @@ func parseDocument(raw []byte, kind string, into proto.Message) (map[string]any,
 		return nil, fmt.Errorf("not a valid %s document: %w", kind, err)
 	}
 	return fields, nil
+}
+
+// likelyCause names what pasting and editors leave in a text that does not parse, and the parser does not name.
+func likelyCause(raw []byte) string {
+	number := 0
+	for line := range bytes.Lines(raw) {
+		number++
+		switch bare := bytes.TrimSpace(line); {
+		case bytes.HasPrefix(bare, []byte("```")):
+			return fmt.Sprintf("; remove the ``` of line %d", number)
+		case bytes.HasPrefix(bare, []byte("//")):
+			return fmt.Sprintf("; line %d has a comment with //, where # is needed", number)
+		case bytes.ContainsRune(line, '\u00a0'):
+			return fmt.Sprintf("; line %d has a no-break space, where a plain one is needed", number)
+		case line[0] == '\t' && !bytes.HasPrefix(bytes.TrimSpace(raw), []byte("{")):
+			return fmt.Sprintf("; line %d is indented by a tab, where YAML needs spaces", number)
+		}
+	}
+	return ""
 }
 
 // fillMessage sets a message to a tree that has protobuf's JSON form.
@@ -204,6 +223,10 @@ func checkValue(path string, value any, field protoreflect.FieldDescriptor, prob
 			*problems = append(*problems, fmt.Sprintf("%s: must be true or false, got %s", path, input.Describe(value)))
 		}
 	case protoreflect.Uint32Kind:
+		// Some programs write 2 as 2.0.
+		if f, ok := value.(float64); ok && f >= 0 && f <= math.MaxUint32 && f == math.Trunc(f) {
+			return
+		}
 		if n, ok := value.(int); !ok || n < 0 || n > math.MaxUint32 {
 			*problems = append(*problems, fmt.Sprintf("%s: must be a number from 0 to %d, got %s", path, uint32(math.MaxUint32), input.Describe(value)))
 		}

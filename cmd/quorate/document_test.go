@@ -58,6 +58,17 @@ func TestParsesYAMLAndJSONAlike(t *testing.T) {
 	}
 }
 
+func TestNumbersAndDurationsAsPeopleWriteThem(t *testing.T) {
+	got, err := parseTopology([]byte("origins: [{priority: 2.0, health: {timeout: 1500ms}}]\nsubtrees: [{max_stale: 0}]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	origin, maxStale := got.GetOrigins()[0], got.GetSubtrees()[0].GetMaxStale()
+	if origin.GetPriority() != 2 || origin.GetHealth().GetTimeout().AsDuration().Seconds() != 1.5 || maxStale == nil || maxStale.AsDuration() != 0 {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestDocumentErrorsNameTheField(t *testing.T) {
 	for _, test := range []struct{ document, want string }{
 		{"", "the topology document is empty"},
@@ -73,6 +84,11 @@ func TestDocumentErrorsNameTheField(t *testing.T) {
 		{"sets: [{id: a, id: b}]", `mapping key "id" already defined`},
 		{"sets: [{policies: {max_servers: -1}}]", "sets[0].policies.max_servers: must be a number from 0 to 4294967295, got -1"},
 		{"sets: [{policies: {max_servers: two}}]", "sets[0].policies.max_servers: must be a number"},
+		{"sets:\n\t- id: a", "line 2 is indented by a tab"},
+		{"```yaml\nsets: []\n```", "remove the ``` of line 1"},
+		{"sets:\u00a0[]\norigins: []", "line 1 has a no-break space"},
+		{"// plant\n{\n\"sets\": []}", "line 1 has a comment with //"},
+		{"origins: [{priority: 2.0}, {priority: 2.5}]", "origins[1].priority: must be a number from 0 to 4294967295, got 2.5"},
 		{"origins: [{enabled: yes}]", `origins[0].enabled: must be true or false, got the text "yes"`},
 		{"origins: [{health: {interval: 30}}]", "origins[0].health.interval: must be a duration such as 500ms, 30s, 5m or 24h, got 30"},
 		{"subtrees: [{max_stale: -1s}]", "subtrees[0].max_stale: must be a duration"},
