@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/rpc"
 )
 
 // fileTimeout is --timeout of commands that make members ask origins, unless it is given. A member
@@ -65,7 +66,7 @@ func asksOrigins(request any) bool {
 // originsAreSilent tells whether a member is well, and failed a call because its origins are not.
 func originsAreSilent(err error) bool {
 	reason := reasonOf(err)
-	return reason == reasonOriginsUnavailable || reason == reasonAbsenceNotProven
+	return reason == rpc.ReasonOriginsUnavailable || reason == rpc.ReasonAbsenceNotProven
 }
 
 // pathVerb begins a command whose argument is a path of the tree.
@@ -131,11 +132,3 @@ func newOriginRoute(o *options) *cobra.Command {
 	})
 	return cmd
 }
-
-const (
-	reasonOriginsUnavailable = "ORIGINS_UNAVAILABLE"
-	reasonAbsenceNotProven   = "ABSENCE_NOT_PROVEN"
-	reasonVersionChanged     = "VERSION_CHANGED"
-	reasonIsDirectory        = "IS_DIRECTORY"
-	reasonNotADirectory      = "NOT_A_DIRECTORY"
-)

@@ -17,6 +17,7 @@ import (
 
 	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/rpc"
 )
 
 // barNameLength is how many characters of a file's name stand before its bar.
@@ -117,7 +118,7 @@ func (g *getter) one(ctx context.Context, from, target string) error {
 		return err
 	}
 	defer closeQuietly(into.root)
-	if err = g.file(ctx, from, into, name); reasonOf(err) == reasonIsDirectory {
+	if err = g.file(ctx, from, into, name); reasonOf(err) == rpc.ReasonIsDirectory {
 		return fmt.Errorf("%w; -r downloads a directory", err)
 	}
 	return err
@@ -196,6 +197,7 @@ func (g *getter) file(ctx context.Context, from string, into *folder, name strin
 	var resumed int64
 	progress := &bar{}
 	r := &fileRead{request: &quoratev1.ReadFileRequest{Path: from, Fresh: g.fresh, RefuseStale: g.stale == refuseStale}}
+	r.clear = func() { progress.end() }
 	r.begin = func(info *quoratev1.FileInfo) (_ io.Writer, _ int64, err error) {
 		if g.recursive && into.holds(name, info) {
 			return nil, 0, errUnchanged
@@ -233,11 +235,11 @@ func (g *getter) file(ctx context.Context, from string, into *folder, name strin
 
 // abandon ends a download that failed, and says what became of its bytes.
 func (g *getter) abandon(d *download, err error) error {
-	keep := d.size > 0 && reasonOf(err) != reasonVersionChanged && status.Code(err) != codes.DataLoss
+	keep := d.size > 0 && reasonOf(err) != rpc.ReasonVersionChanged && status.Code(err) != codes.DataLoss
 	if d.abandon(keep); keep {
 		g.o.say("%s are kept in %s; the same command goes on from there", sizeText(d.size), shownName(filepath.Join(d.folder.path, d.aside)))
 	}
-	if reasonOf(err) == reasonVersionChanged {
+	if reasonOf(err) == rpc.ReasonVersionChanged {
 		return fmt.Errorf("%w; the same command fetches the new version", err)
 	}
 	return err
@@ -252,7 +254,9 @@ func (g *getter) tell(r *fileRead, d *download, resumed int64) error {
 		Stale: r.info.GetStale() || r.trailer.GetStale(), ResumedBytes: resumed,
 	}
 	line := shownName(got.Target) + ": " + sizeText(got.Size)
-	if got.Origin != "" {
+	if cached := r.trailer.GetCachedBytes(); cached > 0 && cached == r.trailer.GetBytes() {
+		line += " from the member's cache of " + got.Origin
+	} else if got.Origin != "" {
 		line += " from " + got.Origin
 	}
 	if resumed > 0 {

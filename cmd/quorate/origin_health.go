@@ -146,7 +146,7 @@ func printHealth(p *printer, members []*quoratev1.MemberOrigins) {
 		for i, h := range byOrigin[id] {
 			row = append(row, healthCell(h))
 			notes.add(members[i].GetMember(), id, h.GetError())
-			if n := int(h.GetAvoidedPaths()); n > 0 {
+			if n := int(h.GetAvoidedPaths()); n > 0 && h.GetError() == "" {
 				notes.add(members[i].GetMember(), id, "avoided for "+counted(n, "path")+" that failed there")
 			}
 		}

@@ -13,7 +13,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/rpc"
 )
+
+// sizeWidth is that of the column of sizes, which stays the same from page to page below 100 GB.
+const sizeWidth = 11
 
 // entryName is the last name of a path, with a slash if it is a directory.
 func entryName(f *quoratev1.FileInfo) string { return path.Base(f.GetPath()) + directoryMark(f) }
@@ -84,7 +88,10 @@ func (m *misses) add(ctx context.Context, o *options, file string, err error) er
 	if m.count++; m.first == nil {
 		m.first = err
 	}
-	printFailure(o.std.err, fmt.Errorf("%s: %w", shownName(file), err))
+	if !strings.Contains(err.Error(), file) {
+		err = fmt.Errorf("%s: %w", shownName(file), err)
+	}
+	printFailure(o.std.err, err)
 	return nil
 }
 
@@ -116,7 +123,7 @@ standard error: only a listing without such a line proves that a file is gone.`
 	cmd.RunE = o.withPath(func(ctx context.Context, c originClients, dir string, _ []string) error {
 		l.c = c
 		err := l.walk(ctx, dir)
-		if reasonOf(err) == reasonNotADirectory {
+		if reasonOf(err) == rpc.ReasonNotADirectory {
 			var answer *quoratev1.StatFileResponse
 			if answer, err = c.StatFile(ctx, &quoratev1.StatFileRequest{Path: dir, Fresh: l.fresh}); err == nil {
 				err = l.print([]*quoratev1.FileInfo{answer.GetFile()})
@@ -164,26 +171,26 @@ func (l *listing) print(files []*quoratev1.FileInfo) error {
 		if l.recursive {
 			name = shownName(f.GetPath() + directoryMark(f))
 		}
-		switch note := fileNote(f); {
+		shown := cell{text: name}
+		if note := fileNote(f); note.text != "" && (l.long || f.GetStale() || f.GetConflict() != "") {
+			shown = cell{name + "  (" + note.text + ")", note.colour}
+		}
+		switch {
 		case l.o.output != outputTable:
 			if err := l.item(&p.buffer, "files", f, l.count == 0); err != nil {
 				return err
 			}
 		case l.long:
 			if l.count == 0 {
-				rows = append(rows, headingRow([]string{"NAME", "SIZE", "MODIFIED", "ORIGINS", "NOTE"}))
+				rows = append(rows, headingRow([]string{fmt.Sprintf("%*s", sizeWidth, "SIZE"), "MODIFIED", "ORIGINS", "NAME"}))
 			}
 			size := fmt.Sprint(f.GetSize())
 			if f.GetDirectory() {
-				size = ""
+				size = "-"
 			}
-			rows = append(rows, text(name, size, moment(f.GetModified()), strings.Join(f.GetOrigins(), ","), note))
-		case f.GetStale() || f.GetConflict() != "":
-			p.buffer.WriteString(name + "  ")
-			p.coloured(cell{"(" + singleLine(note.text) + ")", note.colour})
-			p.line("")
+			rows = append(rows, text(fmt.Sprintf("%*s", sizeWidth, size), moment(f.GetModified()), strings.Join(f.GetOrigins(), ","), shown))
 		default:
-			p.line("%s", name)
+			rows = append(rows, text(shown))
 		}
 		l.count++
 	}

@@ -74,6 +74,8 @@ type fileRead struct {
 	request *quoratev1.ReadFileRequest
 	// begin gets the file's description, once, and returns where the bytes go and how many of them it has already.
 	begin func(*quoratev1.FileInfo) (to io.Writer, has int64, err error)
+	// clear, if it is not nil, makes room on standard error for a line.
+	clear func()
 
 	info    *quoratev1.FileInfo
 	to      io.Writer
@@ -83,6 +85,9 @@ type fileRead struct {
 
 func (o *options) readFile(ctx context.Context, group *connection, r *fileRead) error {
 	return group.atAnyMember(ctx, r.stream, func(endpoint string, err error) {
+		if r.clear != nil {
+			r.clear()
+		}
 		o.say("%s: the read at %s broke, and goes on at byte %d: %s", shownName(r.request.GetPath()), endpoint, r.request.GetOffset(),
 			singleLine(status.Convert(err).Message()))
 	})
@@ -172,18 +177,14 @@ func (r *fileRead) checkSum(sum hash.Hash) error {
 	return nil
 }
 
-// warn says what the reader of a file should know of it.
+// warn says so if the copy is stale.
 func (r *fileRead) warn(o *options) {
-	name := shownName(r.info.GetPath())
 	if r.info.GetStale() || r.trailer.GetStale() {
 		age := r.info.GetAge()
 		if r.trailer.GetStale() {
 			age = r.trailer.GetAge()
 		}
-		o.say("%s is stale: no origin answers, and this is the copy of %s ago", name, ageText(age))
-	}
-	if conflict := r.info.GetConflict(); conflict != "" {
-		o.say("%s has a conflict: %s", name, singleLine(conflict))
+		o.say("%s is stale: no origin answers, and this is the copy of %s ago", shownName(r.info.GetPath()), ageText(age))
 	}
 }
 
