@@ -31,6 +31,7 @@ type devFlags struct {
 	basePort  int
 	data      string
 	demo      bool
+	origins   bool
 	set       []string
 	json      bool
 }
@@ -41,12 +42,21 @@ func newDev(o *options) *cobra.Command {
 		Use:   "dev",
 		Short: "Run a whole group on loopback, with a demo topology",
 		Long: `Dev runs a group on loopback, publishes a demo topology, creates demo partitions and prints every address and what to try next. Plain text and
-anonymous callers are allowed, so it is for trying and testing only. Unless --json is given, it also simulates 200 devices behind two adapters.
+anonymous callers are allowed, so it is for trying and testing only. Unless --json is given, it also simulates 200 devices behind two adapters,
+and registers three origins: two with the same files, and a broken one.
 
 The members run in this process or, with --processes, each in one of its own, which may be killed and brought back.
 Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops all; a second one does so at once.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runDev(cmd.Context(), o, f) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !cmd.Flags().Changed("demo-origins") {
+				f.origins = f.demo && !f.json
+			}
+			if f.origins && !f.demo {
+				return errors.New("--demo-origins: not with --demo=false")
+			}
+			return runDev(cmd.Context(), o, f)
+		},
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&f.members, "members", defaultDevMembers, fmt.Sprintf("how many members, 1 to %d", maxDevMembers))
@@ -54,6 +64,7 @@ Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops a
 	flags.IntVar(&f.basePort, "base-port", 0, "member i (from 1) listens at `P`+i for gRPC, P+10+i HTTP, P+20+i OPC UA, P+30+i raft (default: 7101, 7201, 4841, 7301 and up)")
 	flags.StringVar(&f.data, "data", "", "`DIR` that keeps the members' data, to go on with it later (default: a temporary one)")
 	flags.BoolVar(&f.demo, "demo", true, "publish the demo topology, unless one was published before")
+	flags.BoolVar(&f.origins, "demo-origins", false, "add origins and their files to the demo (default: unless --json is given)")
 	flags.BoolVar(&f.json, "json", false, "print one line of JSON when the group is ready, and nothing else, on standard output")
 	must(cmd.MarkFlagDirname("data"))
 	addSetFlag(cmd, &f.set)
@@ -169,6 +180,9 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 	p.table([]string{"MEMBER", "PID", "GRPC", "HTTP", "OPC UA", "LOG"}, rows)
 	p.line("")
 	p.line("The same as a web page, live, at each member's HTTP address, such as http://%s/", plan.members[0].HTTP)
+	if plan.origins {
+		p.line("The files of the origins are there too, at http://%s/files/", plan.members[0].HTTP)
+	}
 	p.line("")
 	p.line("Try, in another terminal:")
 	p.line("")
@@ -178,6 +192,9 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 		step{quorate + " member list", "who leads, and what each server advertises"})
 	if f.demo {
 		steps = slices.Concat(steps, demoSteps(quorate, plan, f), partitionSteps(quorate), deviceSteps(quorate))
+	}
+	if plan.origins {
+		steps = append(steps, originSteps(quorate, plan)...)
 	}
 	printSteps(p, steps)
 	p.line("")

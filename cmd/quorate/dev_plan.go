@@ -41,6 +41,8 @@ const (
 type devPlan struct {
 	dir     string
 	members []*devMember
+	// origins says that the demo has origins.
+	origins bool
 }
 
 // devMember is one member of a dev group. Its JSON form is an interface that other programs rely on.
@@ -87,7 +89,7 @@ func planDev(f *devFlags) (*devPlan, error) {
 			return nil, fmt.Errorf("--set %s: dev decides %s itself", flag, key)
 		}
 	}
-	plan := &devPlan{}
+	plan := &devPlan{origins: f.origins}
 	if f.data == "" {
 		plan.dir, err = os.MkdirTemp("", "quorate-dev-")
 	} else {
@@ -146,6 +148,9 @@ func (p *devPlan) member(i int, f *devFlags, overrides map[string]any) (*devMemb
 	for key, value := range overrides {
 		values[key] = value
 	}
+	if p.origins {
+		values["origins.directories"] = p.withDirectory(values["origins.directories"])
+	}
 	document, err := yaml.Marshal(maps.Unflatten(values, "."))
 	if err != nil {
 		return nil, fmt.Errorf("write the configuration of %s: %w", id, err)
@@ -185,6 +190,9 @@ func (p *devPlan) write() error {
 		if err := os.WriteFile(name, files[name], 0o600); err != nil {
 			return fmt.Errorf("--data: %w", err)
 		}
+	}
+	if p.origins {
+		return p.writeDemoFiles()
 	}
 	return nil
 }
@@ -227,7 +235,11 @@ func (p *devPlan) topology(swapped bool) *quoratev1.Topology {
 			HealthUrl: "http://" + m.HTTP + "/healthz", Role: roles[i],
 		})
 	}
-	return &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{set}}
+	demo := &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{set}}
+	if p.origins {
+		demo.Subtrees = []*quoratev1.Subtree{{Path: "/recipes", Keep: true, Opcua: true}}
+	}
+	return demo
 }
 
 // ready waits until all members serve and, with the demo, its topology is published and adopted.
@@ -248,6 +260,12 @@ func (p *devPlan) ready(ctx context.Context, demo bool) error {
 	defer group.Close()
 	if err := announced(ctx, quoratev1.NewMemberServiceClient(group)); err != nil {
 		return err
+	}
+	// Before the topology, whose subtree makes members read through each other at once.
+	if p.origins {
+		if err := p.registerDemoOrigins(ctx, group); err != nil {
+			return fmt.Errorf("register the demo's origins: %w", err)
+		}
 	}
 	generation, published, err := publishDemo(ctx, quoratev1.NewTopologyServiceClient(group), p.topology(false))
 	if err != nil {
@@ -335,8 +353,7 @@ func publishDemo(ctx context.Context, client quoratev1.TopologyServiceClient, de
 		if err == nil {
 			return answer.GetGeneration(), true, nil
 		}
-		var remote *remoteError
-		if !errors.As(err, &remote) || reasonOf(remote.err) != fsm.ReasonUnknownMember || !sleep(ctx, readyPoll) {
+		if reason := reasonOf(err); reason != fsm.ReasonUnknownMember && reason != fsm.ReasonNotYetSupported || !sleep(ctx, readyPoll) {
 			return nil, false, err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // guideLimit bounds the whole guide, three failed probes of two seconds each included.
-const guideLimit = 45 * time.Second
+const guideLimit = 90 * time.Second
 
 // TestGuideWorksAsTyped types what "quorate dev --processes" prints into a shell, line by line, and looks at what it promises.
 func TestGuideWorksAsTyped(t *testing.T) {
@@ -56,6 +56,14 @@ func TestGuideWorksAsTyped(t *testing.T) {
 		"adapter away":      `(?m)^demo-south: expected to be away`,
 		"device list":       `(?m)^demo-south-005 +demo-south +NONE +planned `,
 		"adapter back":      `(?m)^demo-south: no absence`,
+		"origin ls":         `(?m)^ +\d+ .* plant-a,plant-b +pale-ale\.xml$`,
+		"origin cat":        `<Recipe id="pale-ale"`,
+		"origin route":      `(?m)^/recipes/pale-ale\.xml is read from plant-a$`,
+		"origin health":     `(?m)^archive +(unhealthy|unknown)`,
+		"plant-a /":         ``,
+		"origin get":        `(?m)plc-2\.4\.1\.bin: 3\.0 MiB, the copy of plant-b, SHA-256 checked$`,
+		"plant-a.away /":    ``,
+		"origin check":      `(?m)^plant-a +healthy .* healthy .* healthy `,
 	}
 	export := steps[0]
 	if !strings.HasPrefix(export, "export QUORATE_ADDR=") {

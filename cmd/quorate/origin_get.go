@@ -254,10 +254,9 @@ func (g *getter) tell(r *fileRead, d *download, resumed int64) error {
 		Stale: r.info.GetStale() || r.trailer.GetStale(), ResumedBytes: resumed,
 	}
 	line := shownName(got.Target) + ": " + sizeText(got.Size)
-	if cached := r.trailer.GetCachedBytes(); cached > 0 && cached == r.trailer.GetBytes() {
-		line += " from the member's cache of " + got.Origin
-	} else if got.Origin != "" {
-		line += " from " + got.Origin
+	if got.Origin != "" {
+		// Not "from": the bytes may be the member's cached ones, of an origin that is down.
+		line += ", the copy of " + got.Origin
 	}
 	if resumed > 0 {
 		line += ", resumed after " + sizeText(resumed)

@@ -120,7 +120,7 @@ func TestGetResumesAndChecks(t *testing.T) {
 	mustHave(t, stderr, "8 B are kept in ", "the same command goes on from there")
 	whole := &fileMember{files: holding(alphabet), sum: sumOf(alphabet)}
 	stdout, _ := typedAt(t, []*fileMember{whole}, exitDone, "get", "/f", target)
-	mustHave(t, stdout, ": 26 B from nas, resumed after 8 B, SHA-256 checked")
+	mustHave(t, stdout, ": 26 B, the copy of nas, resumed after 8 B, SHA-256 checked")
 	mustHave(t, whole.asked(), "8+18 v-"+alphabet)
 	mustHold(t, dir, name+"="+alphabet)
 
