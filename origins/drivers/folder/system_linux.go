@@ -39,7 +39,7 @@ func isMountPoint(r *root) bool {
 // askServer makes a call that no client of a network file system answers from its cache.
 func askServer(dir *os.File) error {
 	for {
-		if err := unix.Fstatfs(int(dir.Fd()), new(unix.Statfs_t)); err != unix.EINTR { //nolint:errorlint // It is an Errno.
+		if err := unix.Fstatfs(int(dir.Fd()), new(unix.Statfs_t)); err != unix.EINTR {
 			return err
 		}
 	}
