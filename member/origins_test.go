@@ -116,6 +116,7 @@ func stopMember(t *testing.T, m *Member) {
 }
 
 func TestOriginOfOneMemberIsReadAtAnother(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	all := devSettings(t, 3, "origins.directories="+dir)
 	members := openAll(t, all...)
@@ -163,6 +164,7 @@ func TestOriginOfOneMemberIsReadAtAnother(t *testing.T) {
 
 // The registry is in the log alone, which a member without a leader does not replay.
 func TestCachedFilesAreServedAfterARestartWithoutQuorumAndOrigins(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	all := devSettings(t, 2, "origins.directories="+dir)
 	members := openAll(t, all...)
@@ -205,6 +207,7 @@ func TestCachedFilesAreServedAfterARestartWithoutQuorumAndOrigins(t *testing.T) 
 }
 
 func TestMemberServesFilesWithoutACache(t *testing.T) {
+	t.Parallel()
 	dir, occupied := t.TempDir(), filepath.Join(t.TempDir(), "file")
 	writeFile(t, occupied, nil)
 	writeFile(t, dir+"/recipe", []byte("flour"))
@@ -219,6 +222,7 @@ func TestMemberServesFilesWithoutACache(t *testing.T) {
 }
 
 func TestOriginCannotReachTheMembersOwnFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := devSettings(t, 1, "origins.directories="+dir)[0]
 	m := run(t, s)

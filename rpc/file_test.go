@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"quorate/fsm"
 	"quorate/origins"
@@ -194,5 +195,42 @@ func TestWatchOfFilesOutlastsTheWriteTimeoutOfREST(t *testing.T) {
 	}
 	if !lines.Scan() || !strings.Contains(lines.Text(), "/a/new") {
 		t.Fatalf("got %q, %v", lines.Text(), lines.Err())
+	}
+}
+
+// A member that waited for them would have no time left to hand over its leadership.
+func TestShutdownDoesNotWaitForPausedDownloads(t *testing.T) {
+	t.Parallel()
+	endless := func(w http.ResponseWriter, _ *http.Request, _ pki.Identity) {
+		for piece, err := make([]byte, 1<<20), error(nil); err == nil; {
+			_, err = w.Write(piece)
+		}
+	}
+	config := Config{Routes: map[string]func(http.ResponseWriter, *http.Request, pki.Identity){"GET /files/": endless}}
+	h, _ := serveFiles(t, config, map[string][]byte{"f": make([]byte, 32<<20)})
+	stream, err := quoratev1.NewFileServiceClient(h.dial(t, nil)).ReadFile(t.Context(), &quoratev1.ReadFileRequest{Path: "/a/f"})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, base := h.httpClient(t, nil)
+	client.Timeout = 0
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/files/f", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if err := h.Shutdown(testContext(t)); err != nil {
+		t.Error(err)
+	}
+	_, err = drain(stream, nil)
+	if _, cut := io.Copy(io.Discard, response.Body); status.Code(err) != codes.Unavailable || cut == nil {
+		t.Errorf("the downloads end with %v and %v", err, cut)
 	}
 }

@@ -35,6 +35,9 @@ const (
 	handshakeTimeout = 10 * time.Second
 )
 
+// quietInterval lies between two looks of a server that stops at whether it still has calls to answer.
+const quietInterval = time.Second
+
 // streamWorkers is how many goroutines wait for calls, with stacks that have grown to what a call takes. Where more are in flight, each gets one of its own.
 const streamWorkers = 512
 
@@ -157,7 +160,7 @@ func (s *Server) ServeHTTP(listener net.Listener) error {
 }
 
 // Shutdown stops taking calls, ends streams, and waits for the calls in flight for as long as ctx lets it; then it cuts
-// them off and returns the error of ctx. Only the first call does anything.
+// them off and returns the error of ctx. Downloads are cut off soon after the last call. Only the first call does anything.
 func (s *Server) Shutdown(ctx context.Context) (err error) {
 	s.ended.Do(func() { err = s.end(ctx) })
 	return err
@@ -165,28 +168,45 @@ func (s *Server) Shutdown(ctx context.Context) (err error) {
 
 func (s *Server) end(ctx context.Context) error {
 	s.stop()
-	// REST first, since its calls go on over gRPC.
-	err := s.http.Shutdown(ctx)
-	if err != nil {
-		err = errors.Join(err, s.http.Close())
+	patience, cut := context.WithCancel(ctx)
+	s.running.Go(func() { s.awaitQuiet(patience); cut() })
+	var servers sync.WaitGroup
+	servers.Go(func() { stopGRPC(patience, s.grpc) })
+	// REST before the connection inside the process, over which its calls go on.
+	var err error
+	if s.http.Shutdown(patience) != nil {
+		err = s.http.Close()
 	}
 	err = errors.Join(err, s.gateway.Close())
-	graceful := make(chan struct{})
-	go func() {
-		defer close(graceful)
-		s.inside.GracefulStop()
-		s.grpc.GracefulStop()
-	}()
-	select {
-	case <-graceful:
-	case <-ctx.Done():
-		s.inside.Stop()
-		s.grpc.Stop()
-		<-graceful
-		err = errors.Join(err, ctx.Err())
-	}
+	stopGRPC(patience, s.inside)
+	servers.Wait()
+	err = errors.Join(err, ctx.Err())
+	cut()
 	s.running.Wait()
 	return err
+}
+
+// awaitQuiet returns when no unary call was in flight at two looks in a row, so that the last answer had time to leave. What is open
+// then is a download or a stream whose caller does not read on: either may last for ever, and can be resumed at another member.
+func (s *Server) awaitQuiet(ctx context.Context) {
+	looks := time.NewTicker(quietInterval)
+	defer looks.Stop()
+	for quiet := 0; quiet < 2; {
+		select {
+		case <-looks.C:
+		case <-ctx.Done():
+			return
+		}
+		if quiet++; s.calls.Load()+s.renewals.Load() > 0 {
+			quiet = 0
+		}
+	}
+}
+
+// stopGRPC lets the calls of a server end, and cuts them off when ctx does.
+func stopGRPC(ctx context.Context, server *grpc.Server) {
+	defer context.AfterFunc(ctx, server.Stop)()
+	server.GracefulStop()
 }
 
 // propose puts a command into the log, on behalf of the caller of ctx, and returns its outcome unless that is a refusal. The node says when it was: the wall

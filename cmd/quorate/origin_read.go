@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/client"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -96,7 +97,7 @@ func (o *options) readFile(ctx context.Context, group *connection, r *fileRead) 
 func (r *fileRead) stream(ctx context.Context, files quoratev1.FileServiceClient, progress func()) error {
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := files.ReadFile(streaming, r.request)
+	stream, err := files.ReadFile(streaming, r.request, client.ReuseFileBuffer())
 	for err == nil {
 		var message *quoratev1.ReadFileResponse
 		if message, err = stream.Recv(); err != nil {
