@@ -135,6 +135,9 @@ func mistyped(path string, field protoreflect.FieldDescriptor, value string) err
 // queriedDeletes are the paths below which a DELETE says by its query what its path does not; it has no body.
 var queriedDeletes = []string{"/v1/adapters/", "/v1/partitions/", "/v1/instances/"}
 
+// fieldlessGet is the path of a GET whose request has no fields, so that the gateway does not look at its query.
+const fieldlessGet = "/v1/origins:health"
+
 // refusePath refuses a path that is no text: a field that it holds could not be.
 func refusePath(r *http.Request) error {
 	if !utf8.ValidString(r.URL.Path) {
@@ -146,7 +149,7 @@ func refusePath(r *http.Request) error {
 // refuseQuery refuses any query of a call whose fields are all in its body or its path: nothing reads it.
 func refuseQuery(r *http.Request) error {
 	below := func(path string) bool { return strings.HasPrefix(r.URL.Path, path) }
-	if r.Method == http.MethodGet || r.Method == http.MethodDelete && slices.ContainsFunc(queriedDeletes, below) || r.URL.RawQuery == "" {
+	if r.Method == http.MethodGet && r.URL.Path != fieldlessGet || r.Method == http.MethodDelete && slices.ContainsFunc(queriedDeletes, below) || r.URL.RawQuery == "" {
 		return nil
 	}
 	values, err := url.ParseQuery(r.URL.RawQuery)

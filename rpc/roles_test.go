@@ -159,8 +159,8 @@ func TestEveryMethodHasARESTForm(t *testing.T) {
 		}
 	}
 	for _, m := range methods(t) {
-		// HTTP has no form for a stream on which both sides speak.
-		if id := fmt.Sprintf("%s_%s", m.Parent().Name(), m.Name()); found[id] == m.IsStreamingClient() {
+		// HTTP has no form for a stream on which both sides speak, and GET /files/ for the bytes of a file.
+		if id := fmt.Sprintf("%s_%s", m.Parent().Name(), m.Name()); found[id] == (m.IsStreamingClient() || id == "FileService_ReadFile") {
 			t.Errorf("%s has a rule in proto/rest.yaml: %v", m.FullName(), found[id])
 		}
 	}
