@@ -136,9 +136,9 @@ func TestHealthOfOriginsIsShownThoughNothingTellsOfIt(t *testing.T) {
 	w.page()
 	health := originAnswers()[healthMethod].(*quoratev1.GetOriginHealthResponse)
 	health.Members[1].Origins[0].Error = "no route to host"
-	s.group.mu.Lock()
+	s.mu.Lock()
 	s.answers[healthMethod] = health
-	s.group.mu.Unlock()
+	s.mu.Unlock()
 	answer{code: http.StatusOK, body: w.page()}.wants(t, http.StatusOK, "no route to host")
 }
 

@@ -42,6 +42,12 @@ func TestThePageInUse(t *testing.T) {
 	p := startPlant(t)
 	browser := startBrowser(t)
 	script := axe(t)
+	// So that the screen of origins has its tables. No member may use the directory, which shows as an error.
+	if _, err := quoratev1.NewOriginServiceClient(p.conns["m1"]).RegisterOrigin(p.ctx, &quoratev1.RegisterOriginRequest{
+		RequestId: "origin", Origin: &quoratev1.Origin{Id: "plant", Type: "local", Members: []string{"m1"}, Local: &quoratev1.LocalOrigin{Path: t.TempDir()}},
+	}); err != nil {
+		t.Fatal(err)
+	}
 	for name, part := range map[string]func(*plant, *tab){
 		"text stays text": textStaysText, "keyboard": keyboard, "focus stays": focusStays, "maintenance": maintenanceByForm, "transfer": transferByDialog, "chart": chartIsDrawn,
 	} {

@@ -230,7 +230,9 @@ func TestOriginThatHangsHoldsUpNoLevelAndNoOtherSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hear(t, sub, notes, func(n *ua.DataChangeNotification) { levels <- n.MonitoredItems[len(n.MonitoredItems)-1].Value.Value.Value() })
+	hear(t, sub, notes, func(n *ua.DataChangeNotification) {
+		levels <- n.MonitoredItems[len(n.MonitoredItems)-1].Value.Value.Value()
+	})
 	item := gopcua.NewMonitoredItemCreateRequestWithDefaults(standard(id.Server_ServiceLevel).NodeID(), ua.AttributeIDValue, 1)
 	if _, err := sub.Monitor(within(t), ua.TimestampsToReturnNeither, item); err != nil {
 		t.Fatal(err)
