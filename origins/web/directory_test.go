@@ -74,7 +74,7 @@ func TestPageShowsConflictsStalenessAndSilence(t *testing.T) {
 		r.a.Put("unlisted/file", nil, old)
 		r.get(200, "/files/dir/?stale=refuse").says("Conflict:", "a, b", `both?stale=refuse"`).lacks("Stale:").lacks("does not answer")
 		r.b.SetFault(faulty.Down)
-		time.Sleep(time.Minute)
+		r.wait(time.Minute)
 		r.get(200, "/files/dir/").has("Quorate-Stale", "true", "Age", "60").
 			says("b does not answer", "Its listing of 1m0s ago", "connection refused", "Stale:</strong> as of 1m0s ago")
 		r.get(503, "/files/dir/?stale=refuse").says("stale copies are refused")

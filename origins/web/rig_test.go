@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"quorate/origins"
 	"quorate/origins/cache"
 	"quorate/origins/driver"
@@ -47,19 +45,39 @@ func inRig(t *testing.T, test func(*rig)) {
 	for _, protocol := range []string{"http1", "http2"} {
 		t.Run(protocol, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
-				l := bufconn.Listen(64 << 10)
-				test(newRig(t, l, protocol, func(ctx context.Context, _, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
+				test(newRig(t, protocol))
 			})
 		})
 	}
 }
 
-func newRig(t testing.TB, l net.Listener, protocol string, dial func(context.Context, string, string) (net.Conn, error)) *rig {
+// pipes is a listener in memory. That of gRPC would do, but a deadline that net/http has lifted may
+// still strike there.
+type pipes chan net.Conn
+
+func (p pipes) Addr() net.Addr { return &net.UnixAddr{Name: "member.test"} }
+func (p pipes) Close() error   { close(p); return nil }
+
+func (p pipes) Accept() (net.Conn, error) {
+	if conn, ok := <-p; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	p <- server
+	return client, nil
+}
+
+func newRig(t testing.TB, protocol string) *rig {
+	l := make(pipes)
 	r := &rig{
 		TB: t, a: faulty.New(), b: faulty.New(), pins: map[string]string{}, role: pki.RoleOperator,
 		base: "http://" + l.Addr().String(), served: make(chan struct{}, 1),
 	}
-	store, err := cache.Open(cache.Config{Dir: t.TempDir(), ContentBytes: 2 << 30, MetadataBytes: 8 * mib})
+	store, err := cache.Open(cache.Config{Dir: t.TempDir(), ContentBytes: 64 * mib, MetadataBytes: 8 * mib})
 	r.must(err)
 	tree := origins.New(origins.Config{Member: "m1", Cache: store, Open: func(o *quoratev1.Origin) (driver.Driver, error) {
 		return map[string]driver.Driver{"a": r.a, "b": r.b}[o.GetId()], nil
@@ -89,7 +107,7 @@ func newRig(t testing.TB, l net.Listener, protocol string, dial func(context.Con
 	server := &http.Server{Handler: mux, Protocols: &protocols, ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, IdleTimeout: time.Hour}
 	go server.Serve(l)
 	r.client = &http.Client{
-		Transport:     &http.Transport{DialContext: dial, Protocols: &protocols, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}},
+		Transport:     &http.Transport{DialContext: l.dial, Protocols: &protocols, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	t.Cleanup(func() {
@@ -107,6 +125,9 @@ func (r *rig) must(err error) {
 		r.Fatal(err)
 	}
 }
+
+// wait lets virtual time pass.
+func (r *rig) wait(d time.Duration) { time.Sleep(d) }
 
 func content(seed byte, size int) []byte {
 	data := make([]byte, size)
