@@ -12,7 +12,7 @@ BROKERS := outbox/brokers
 ETCD    := bench/etcd/server
 S3      := origins/testbed/versitygw
 
-.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
+.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-origins bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
 
 help: ## Show this list.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | column -t -s "$$(printf '\t')"
@@ -118,6 +118,10 @@ bench-commit: build ## Commits per second and latency: three processes, real fsy
 
 bench-devices: build ## Edges per second, registration, an outage and a million devices, held against floors. ARGS=-quick uses small numbers.
 	$(GO) run ./bench/devices -quorate $(BIN)/quorate $(ARGS)
+
+bench-origins: build $(BIN)/versitygw ## Cached reads, checks of 200 origins and a million entries beside rclone, held against floors. ARGS=-quick uses small numbers.
+	@.ci/need rclone:rclone
+	$(GO) run ./bench/origins -quorate $(BIN)/quorate $(ARGS)
 
 # etcd is built in a module of its own, with the dependencies that its own release asks for.
 $(BIN)/etcd: $(ETCD)/go.mod $(ETCD)/go.sum $(ETCD)/main.go

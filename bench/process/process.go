@@ -94,6 +94,12 @@ func (id ID) RSS() (float64, error) {
 	return float64(kib) * 1024 / 1e6, err
 }
 
+// PeakRSS is the most that RSS has been since the process started.
+func (id ID) PeakRSS() (float64, error) {
+	kib, err := id.status("VmHWM:")
+	return float64(kib) * 1024 / 1e6, err
+}
+
 // Threads is how many threads the process has.
 func (id ID) Threads() (int, error) { return id.status("Threads:") }
 
