@@ -43,6 +43,7 @@ var mutantRuns = []mutantRun{
 	{"open-gates", "member,partition,gate,watch", "none", 45 * time.Second, 0, []string{"partitions"}},
 	{"amnesia", "member,topology,partition,lease,watch", "lost-disk,old-disk", 55 * time.Second, 0, []string{"durability", "linearizability", "generations", "watches"}},
 	{"trust-unassessed", "member,device,watch", "none", 45 * time.Second, 0, []string{"devices"}},
+	{"any-version", "member,device,origin,watch", "none", 45 * time.Second, 0, []string{"origins"}},
 }
 
 func mutantNames() []string {

@@ -259,6 +259,7 @@ func (c *chaos) guard(ctx context.Context) {
 
 // quiet heals what may be left, and lets everybody do one of each operation once the group has had its time to recover. Traffic goes on meanwhile.
 func (c *chaos) quiet(ctx context.Context) {
+	c.env.Healed()
 	if err := c.lab.Heal(); err != nil {
 		c.trouble("heal: %v", err)
 	}

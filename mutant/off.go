@@ -20,6 +20,8 @@ const (
 	Amnesia = false
 	// TrustUnassessed gives devices their levels back after an outage of their adapter, without an assessment.
 	TrustUnassessed = false
+	// AnyVersion lets the read of a file go on at a replica of another version.
+	AnyVersion = false
 )
 
 // Name returns the rule that is broken: none.

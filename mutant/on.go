@@ -20,10 +20,11 @@ var (
 	OpenGates       = name == "open-gates"
 	Amnesia         = name == "amnesia"
 	TrustUnassessed = name == "trust-unassessed"
+	AnyVersion      = name == "any-version"
 )
 
 func init() {
-	if known := []string{"", "no-sync", "unconfirmed", "no-barrier", "wall-clock", "serving-for-ever", "open-gates", "amnesia", "trust-unassessed"}; !slices.Contains(known, name) {
+	if known := []string{"", "no-sync", "unconfirmed", "no-barrier", "wall-clock", "serving-for-ever", "open-gates", "amnesia", "trust-unassessed", "any-version"}; !slices.Contains(known, name) {
 		fmt.Fprintf(os.Stderr, "MUTANT=%s is none of %q\n", name, known[1:])
 		os.Exit(2)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"quorate/mutant"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -213,7 +214,7 @@ func (o *origin) usable() bool { return o.ctx.Err() == nil && !o.revoked.Load() 
 // fits says whether a replica has the version that is read.
 func (f *File) fits(r replica) bool {
 	v := r.version()
-	if f.sums != nil && v.sha256 == "" && v.origin != f.version.origin {
+	if mutant.AnyVersion || f.sums != nil && v.sha256 == "" && v.origin != f.version.origin {
 		return v.size == f.version.size // Each chunk will be checked.
 	}
 	return f.version.same(v) && (f.want == nil || f.want.same(v))

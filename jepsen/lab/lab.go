@@ -30,6 +30,8 @@ const (
 	readyLimit = 30 * time.Second
 	// DiskSize is that of each member's disk.
 	DiskSize = 512 << 20
+	// CacheSize is that of each member's cache of files: small, so that it evicts all the time.
+	CacheSize = 16 << 20
 	// MaxMembers bounds the group, with those that join later.
 	MaxMembers = 9
 )
@@ -183,6 +185,7 @@ func (l *Lab) configure(m *Member, bootstrap []*Member) error {
 		"opcua: {address: '" + m.Address.String() + ":4841', ca: " + pki + "/opcua-ca.pem, cert: " + pki + "/applications/" + m.ID + ".pem, key: " +
 			pki + "/applications/" + m.ID + ".key, allowNone: true, allowAnonymous: true, trustAll: true}",
 		"clock: {wallOffsetFile: " + m.offsetFile() + "}",
+		fmt.Sprintf("origins: {directories: [%s], cache: {dir: %s, contentBytes: %d}}", l.OriginsDir(), m.CacheDir(), CacheSize),
 		"log: {level: info, format: text}",
 	}
 	if len(bootstrap) > 0 {
@@ -214,6 +217,9 @@ func (l *Lab) Member(id string) *Member {
 
 // Home is a folder for what programs that run beside the members remember; it ends with the laboratory.
 func (l *Lab) Home() string { return l.dir }
+
+// OriginsDir is the directory that members allow origins to use.
+func (l *Lab) OriginsDir() string { return filepath.Join(l.dir, "origins") }
 
 // Clients is the address of whoever is outside of all members: this process.
 func (l *Lab) Clients() netip.Addr { return clients }

@@ -53,6 +53,9 @@ func (m *Member) ApplicationURI() string { return "urn:quorate:" + site + ":" + 
 // DataDir is where the member keeps its data.
 func (m *Member) DataDir() string { return filepath.Join(m.Disk.Dir, "data") }
 
+// CacheDir is where the member caches files of origins, on the disk of its data.
+func (m *Member) CacheDir() string { return filepath.Join(m.Disk.Dir, "cache") }
+
 // Config is the member's configuration file.
 func (m *Member) Config() string { return filepath.Join(m.lab.dir, m.ID+".yaml") }
 

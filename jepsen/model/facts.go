@@ -106,7 +106,8 @@ func (f *facts) gatherOp(op *history.Op) error {
 	_ = json.Unmarshal(op.Input, &asked) // None is none.
 	if op.Outcome == history.OK && json.Unmarshal(op.Output, &header) == nil && header.Header.Revision > 0 {
 		m := moment{header.Header.Revision, op.Call, op.Return}
-		if c := quoratev1.Consistency_value[asked.Read.Consistency]; c > int32(quoratev1.Consistency_CONSISTENCY_LINEARIZABLE) {
+		local := op.Resource == "origin" && op.Kind == "health" // FileService asks no leader.
+		if c := quoratev1.Consistency_value[asked.Read.Consistency]; local || c > int32(quoratev1.Consistency_CONSISTENCY_LINEARIZABLE) {
 			m.from = 0 // What was committed before such a read was called, it may not show.
 		}
 		f.moments = append(f.moments, m)

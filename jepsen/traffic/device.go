@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 
 	"quorate/jepsen/history"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -76,15 +74,9 @@ func setUpDevices(ctx context.Context, e *Env) error {
 }
 
 // connect dials the members, and serves the health URL, which it returns.
-func (f *fleet) connect(ctx context.Context) (string, error) {
-	soon := backoff.Config{BaseDelay: repeatPause, Multiplier: 1, MaxDelay: repeatPause}
-	for _, m := range f.shape.members {
-		conn, err := grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(f.Lab.TLS)),
-			grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: readLimit}))
-		if err != nil {
-			return "", err
-		}
-		f.direct = append(f.direct, conn)
+func (f *fleet) connect(ctx context.Context) (url string, err error) {
+	if f.direct, err = f.dialEach(); err != nil {
+		return "", err
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", f.Lab.Clients().String()+":0")
 	if err != nil {

@@ -8,7 +8,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
 
 	"quorate/client"
 	"quorate/jepsen/history"
@@ -36,7 +41,7 @@ type Workload struct {
 
 // All are the workloads, in the order in which they are set up, and read at the end: watches are last, since they are told what others saw.
 func All() []Workload {
-	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), devices(), watches()}
+	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), devices(), origins(), watches()}
 }
 
 // Only returns the workloads with the given names, in the order of all, and an error naming one that is none.
@@ -80,7 +85,12 @@ type Env struct {
 	// watcher is the watch that goes wherever it can.
 	watcher *watcher
 	fleet   *fleet
+	library *library
+	healed  atomic.Bool
 }
+
+// Healed tells workloads that break things of their own that the last fault is over.
+func (e *Env) Healed() { e.healed.Store(true) }
 
 // NewEnv connects to the first members of a laboratory.
 func NewEnv(ctx context.Context, l *lab.Lab, log *history.Log, seed uint64, rate float64, length time.Duration) (*Env, error) {
@@ -116,6 +126,9 @@ func (e *Env) Close() error {
 	if e.fleet != nil {
 		errs = append(errs, e.fleet.close())
 	}
+	if e.library != nil {
+		errs = append(errs, e.library.close())
+	}
 	if e.Group != nil {
 		errs = append(errs, e.Group.Close())
 	}
@@ -129,6 +142,22 @@ func (e *Env) open(ctx context.Context) (*client.Client, error) {
 		addresses = append(addresses, m.GRPC)
 	}
 	return client.Open(ctx, client.Options{Endpoints: addresses, TLS: e.Lab.TLS})
+}
+
+// dialEach connects to each member without the client library, which would repeat calls. It returns
+// the connections that were made even with an error.
+func (e *Env) dialEach(options ...grpc.DialOption) (conns []*grpc.ClientConn, err error) {
+	soon := backoff.Config{BaseDelay: repeatPause, Multiplier: 1, MaxDelay: repeatPause}
+	options = append(options, grpc.WithTransportCredentials(credentials.NewTLS(e.Lab.TLS)),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: readLimit}))
+	for _, m := range e.shape.members {
+		conn, err := grpc.NewClient(m.GRPC, options...)
+		if err != nil {
+			return conns, err
+		}
+		conns = append(conns, conn)
+	}
+	return conns, nil
 }
 
 // random is a client's own source of chance.
