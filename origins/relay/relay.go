@@ -38,6 +38,7 @@ type Tree interface {
 	Driver(id string) (driver.Driver, *quoratev1.Origin, error)
 	Status(who pki.Role) *quoratev1.MemberOrigins
 	Check(ctx context.Context, id string) error
+	Changed() <-chan struct{}
 }
 
 // Config is what a Relay needs.

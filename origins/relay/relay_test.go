@@ -45,6 +45,8 @@ type member struct {
 	frozen  atomic.Pointer[chan struct{}]
 	calls   atomic.Int64
 	checked func(context.Context, string) error
+	// lagging has the member lack its origin once, and then tell of a change.
+	lagging atomic.Bool
 }
 
 func (m *member) ID() string { return m.id }
@@ -65,10 +67,18 @@ func (m *member) Bulk(id string) (grpc.ClientConnInterface, error) {
 }
 
 func (m *member) Driver(id string) (driver.Driver, *quoratev1.Origin, error) {
-	if id != m.origin.GetId() {
+	if id != m.origin.GetId() || m.lagging.Swap(false) {
 		return nil, nil, fmt.Errorf("%w: no such origin", driver.ErrNotFound)
 	}
 	return m.driver, m.origin, nil
+}
+
+func (m *member) Changed() <-chan struct{} {
+	changed := make(chan struct{})
+	if m.lagging.Load() {
+		close(changed)
+	}
+	return changed
 }
 
 func (m *member) Status(who pki.Role) *quoratev1.MemberOrigins {
@@ -201,6 +211,13 @@ func TestNextMemberIsAskedAndThenPreferred(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMemberThatLagsByAMomentIsWaitedFor(t *testing.T) {
+	all, origin, _ := group(t, testkit.Patience)
+	all["m2"].lagging.Store(true)
+	all["m3"].down.Store(true)
+	must(t, all["m1"].Relay.Driver(origin).Check(t.Context()))
 }
 
 func TestSilentMemberIsAskedAgainWhenTheOthersFail(t *testing.T) {

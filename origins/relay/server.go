@@ -66,19 +66,34 @@ func (s server) serve(stream grpc.ServerStream, answer func(context.Context) err
 // drive answers a call by the driver of its target.
 func (s server) drive(stream grpc.ServerStream, target *peerv1.RelayTarget, answer func(context.Context, driver.Driver) error) error {
 	return s.serve(stream, func(ctx context.Context) error {
-		d, origin, err := s.cfg.Tree.Driver(target.GetOrigin())
+		d, err := s.driverOf(ctx, target)
 		if err != nil {
-			// Whatever its class is, it says nothing about the path.
-			return errors.New(err.Error())
-		}
-		if !bytes.Equal(settingsSum(origin), target.GetSettings()) {
-			return errors.New("the two members have different settings of the origin: one of them lags")
+			return err
 		}
 		if err := driver.CheckPath(target.GetPath()); err != nil {
 			return err
 		}
 		return answer(ctx, d)
 	})
+}
+
+// driverOf waits a moment for an origin that the caller knows and this member does not yet: members
+// apply a change one after the other. Its errors have no class, as they say nothing about the path.
+func (s server) driverOf(ctx context.Context, target *peerv1.RelayTarget) (driver.Driver, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.AnswerTimeout/2)
+	defer cancel()
+	for {
+		changed := s.cfg.Tree.Changed()
+		d, origin, err := s.cfg.Tree.Driver(target.GetOrigin())
+		if err == nil && bytes.Equal(settingsSum(origin), target.GetSettings()) {
+			return d, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, errors.New("the two members have different settings of the origin: one of them lags")
+		}
+	}
 }
 
 // Stat implements peerv1.RelayServiceServer.
@@ -170,7 +185,7 @@ func find(ctx context.Context, d driver.Driver, path string, want driver.Version
 	r, w := io.Pipe()
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	defer r.Close()
+	defer func() { _ = r.Close() }()
 	reading.Go(func() { w.CloseWithError(d.Read(ctx, path, want, 0, max(want.Size, 0), w)) })
 	offsets, err := delta.Find(ctx, r, blocks)
 	if err == nil {
