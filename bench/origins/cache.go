@@ -149,7 +149,7 @@ func plainCopy(path string, sendfile bool) func(context.Context, io.Writer, int6
 		if err != nil {
 			return err
 		}
-		defer f.Close()
+		defer f.Close() //nolint:errcheck // It is only read.
 		if !sendfile {
 			return pour(conn, f, out)
 		}
@@ -161,7 +161,7 @@ func plainCopy(path string, sendfile bool) func(context.Context, io.Writer, int6
 		if err != nil {
 			return err
 		}
-		defer listener.Close()
+		defer listener.Close() //nolint:errcheck // Nothing depends on it.
 		receiver, err := new(net.Dialer).DialContext(ctx, "tcp", listener.Addr().String())
 		if err != nil {
 			return err

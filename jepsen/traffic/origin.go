@@ -186,7 +186,7 @@ func damage(path string, r *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // Damage that is lost does no harm.
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
 		return err

@@ -148,7 +148,7 @@ func (c *caller) get(path string, w io.Writer, headers ...string) (*http.Respons
 func (c *caller) download(path string, want content) http.Header {
 	c.t.Helper()
 	r := &receiver{want: want}
-	answer, err := c.get("/files"+path, r) //nolint:bodyclose // get does.
+	answer, err := c.get("/files"+path, r)
 	if err != nil || answer.StatusCode != http.StatusOK || r.wrong != nil || r.got != want.size {
 		c.t.Fatalf("GET %s: %s, %d of %d bytes, %v, %v", path, answer.Status, r.got, want.size, err, r.wrong)
 	}
@@ -164,7 +164,7 @@ func (c *caller) refused(path string) (reason string, code int) {
 	if err == nil || got.Len() > 0 {
 		c.t.Errorf("%s gives %d bytes over gRPC: %v", path, got.Len(), err)
 	}
-	answer, _ := c.get("/files"+path, io.Discard) //nolint:bodyclose // get does.
+	answer, _ := c.get("/files"+path, io.Discard)
 	if answer.StatusCode < http.StatusBadRequest {
 		c.t.Errorf("GET %s: %s", path, answer.Status)
 	}

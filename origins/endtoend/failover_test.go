@@ -66,13 +66,13 @@ func TestReplicaThatDiffersEndsARead(t *testing.T) {
 func TestReplicaThatDiffersBreaksADownload(t *testing.T) {
 	c, s3, first, _ := differing(t)
 	r := &receiver{want: first, halfWay: s3.Kill}
-	answer, err := c.get("/files/image", r) //nolint:bodyclose // get does.
+	answer, err := c.get("/files/image", r)
 	if err == nil || r.wrong != nil || r.got < first.size/2 || r.got >= first.size {
 		t.Fatalf("after %d bytes: %v, %v", r.got, err, r.wrong)
 	}
 	var rest bytes.Buffer
 	from := "bytes=" + strconv.FormatInt(first.size-10, 10) + "-"
-	answer, _ = c.get("/files/image", &rest, "Range", from, "If-Match", answer.Header.Get("ETag")) //nolint:bodyclose // get does.
+	answer, _ = c.get("/files/image", &rest, "Range", from, "If-Match", answer.Header.Get("ETag"))
 	// The version is not known to be gone: its origin may come back.
 	if answer.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a resumption: %s, %d bytes", answer.Status, rest.Len())

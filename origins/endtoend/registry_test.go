@@ -84,9 +84,7 @@ func TestUnregisterEndsWatchesAndEmptiesCaches(t *testing.T) {
 			t.Errorf("%s says %s, and has the other origin's chunk in %v", m.ID, reason, p.chunk(m.ID, stays, 1))
 		}
 	}
-	if n := admin.watches(); n != 3 {
-		t.Errorf("%d watches are left", n)
-	}
+	testkit.Eventually(t, "three watches are left", func() bool { return admin.watches() == 3 })
 	p.put("new", stays, p.folder("stays"))
 	for _, w := range lasting {
 		if event := admin.expect(w, quoratev1.FileEventKind_FILE_EVENT_KIND_CREATED); event.GetPath() != "/stays/new" {

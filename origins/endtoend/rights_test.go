@@ -42,7 +42,7 @@ func TestViewerGetsNothingOfAnOperatorsOrigin(t *testing.T) {
 			list, err := viewer.files.ListFiles(p.ctx, &quoratev1.ListFilesRequest{Path: "/"})
 			p.must(err)
 			var page bytes.Buffer
-			_, err = viewer.get("/files/", &page) //nolint:bodyclose // get does.
+			_, err = viewer.get("/files/", &page)
 			p.must(err)
 			for _, text := range []string{list.String(), page.String()} {
 				if !strings.Contains(text, "manual") || strings.Contains(text, "recipe") {

@@ -104,7 +104,7 @@ func spellings(secret string) (all []string) {
 	for line := range strings.Lines(secret) {
 		if line = strings.TrimSpace(line); len(line) >= 20 && !strings.HasPrefix(line, "-----") {
 			b := []byte(line)
-			all = append(all, line, hex.EncodeToString(b), base64.StdEncoding.EncodeToString(b[:18]), strings.Trim(fmt.Sprint(b), "[]"))
+			all = append(all, line, hex.EncodeToString(b), base64.StdEncoding.EncodeToString(b[:18]), strings.Trim(fmt.Sprintf("%d", b), "[]"))
 		}
 	}
 	return all
@@ -120,7 +120,7 @@ func (c *caller) askAbout(o *quoratev1.Origin, said io.Writer) error {
 	verify, err := c.files.VerifyFile(c.ctx, &quoratev1.VerifyFileRequest{Path: path})
 	c.must(err)
 	note(verify.Recv())
-	note(c.get("/files"+path, said)) //nolint:bodyclose // get does.
+	note(c.get("/files"+path, said))
 	info, trailer, err := c.stream(&quoratev1.ReadFileRequest{Path: path}, said)
 	note([]any{info, trailer}, err)
 	return err
@@ -135,7 +135,7 @@ func (c *caller) askAboutAll(said io.Writer) {
 	fmt.Fprintln(said, checked, c.status(), list, err)
 	for _, path := range []string{"/metrics", "/ui/origins", "/files/"} {
 		var page strings.Builder
-		answer, err := c.get(path, io.MultiWriter(said, &page)) //nolint:bodyclose // get does.
+		answer, err := c.get(path, io.MultiWriter(said, &page))
 		if err != nil || answer.StatusCode != http.StatusOK || !strings.Contains(page.String(), "smb-wrong") {
 			c.t.Errorf("%s says nothing of the origins: %s, %v", path, answer.Status, err)
 		}

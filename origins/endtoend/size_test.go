@@ -77,11 +77,11 @@ func TestFarEndOfFiveGibibytes(t *testing.T) {
 		c.receive(&quoratev1.ReadFileRequest{Path: path, Offset: file.size - tail}, &receiver{want: file, offset: file.size - tail})
 		c.receive(&quoratev1.ReadFileRequest{Path: path, Offset: file.size}, &receiver{want: file, offset: file.size})
 		r := &receiver{want: file, offset: file.size - 100}
-		answer, err := c.get("/files"+path, r, "Range", "bytes=-100") //nolint:bodyclose // get does.
+		answer, err := c.get("/files"+path, r, "Range", "bytes=-100")
 		if err != nil || r.wrong != nil || r.got != 100 || answer.Header.Get("Content-Range") != "bytes 5368709020-5368709119/5368709120" {
 			t.Errorf("the end of %s: %d bytes, %v, %v, %v", path, r.got, err, r.wrong, answer.Header)
 		}
-		if answer, _ = c.get("/files"+path, io.Discard, "Range", "bytes=5368709120-"); answer.StatusCode != http.StatusRequestedRangeNotSatisfiable { //nolint:bodyclose // get does.
+		if answer, _ = c.get("/files"+path, io.Discard, "Range", "bytes=5368709120-"); answer.StatusCode != http.StatusRequestedRangeNotSatisfiable {
 			t.Errorf("past the end of %s: %s", path, answer.Status)
 		}
 		if fetched := healthOf(c.status()[1], o.GetId()).GetFetchedBytes(); fetched < tail || fetched > 4*mib {
