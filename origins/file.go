@@ -101,14 +101,24 @@ var chunkBuffers = sync.Pool{New: func() any { return new([chunkSize]byte) }}
 // means up to the end. Whatever it writes is of the one version; a read that can't begin fails
 // before the first Write.
 func (f *File) Copy(ctx context.Context, w io.Writer, offset, length int64) error {
-	err := f.copy(ctx, w, offset, length)
+	return f.Lend(ctx, offset, length, func(piece []byte, release func()) error {
+		defer release()
+		_, err := w.Write(piece)
+		return err
+	})
+}
+
+// Lend is Copy for who sends the pieces later, and would have to copy them: each is his to read
+// until he calls release, once at most.
+func (f *File) Lend(ctx context.Context, offset, length int64, each func(piece []byte, release func()) error) error {
+	err := f.lend(ctx, offset, length, each)
 	if isFault(err) {
 		f.tree.failedReads.Add(1)
 	}
 	return err
 }
 
-func (f *File) copy(ctx context.Context, w io.Writer, offset, length int64) error {
+func (f *File) lend(ctx context.Context, offset, length int64, each func(piece []byte, release func()) error) error {
 	if offset < 0 {
 		return fmt.Errorf("%w offset: %d is negative", ErrInvalid, offset)
 	}
@@ -119,8 +129,6 @@ func (f *File) copy(ctx context.Context, w io.Writer, offset, length int64) erro
 	if offset >= end {
 		return nil
 	}
-	buffer := chunkBuffers.Get().(*[chunkSize]byte)
-	defer chunkBuffers.Put(buffer)
 	defer f.ahead.drop()
 	lastIndex := (end - 1) / chunkSize
 	if err := f.completeStale(ctx, offset/chunkSize, lastIndex); err != nil {
@@ -135,6 +143,7 @@ func (f *File) copy(ctx context.Context, w io.Writer, offset, length int64) erro
 			return err
 		}
 		index, from := offset/chunkSize, int(offset%chunkSize)
+		buffer := chunkBuffers.Get().(*[chunkSize]byte)
 		piece, err := f.piece(ctx, buffer, index, from, int(min(chunkSize, end-index*chunkSize)), lastIndex)
 		if err != nil {
 			return err
@@ -147,7 +156,7 @@ func (f *File) copy(ctx context.Context, w io.Writer, offset, length int64) erro
 				}
 			}
 		}
-		if _, err := w.Write(piece); err != nil {
+		if err := each(piece, func() { chunkBuffers.Put(buffer) }); err != nil {
 			return err
 		}
 		f.trailer.Bytes += int64(len(piece))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"quorate/origins/cache"
@@ -112,7 +111,7 @@ func (k *keeping) file(path string) error {
 	case !f.current.settled():
 		err = fmt.Errorf("%q has just changed", path)
 	default:
-		if err = f.copy(k.ctx, io.Discard, 0, -1); err == nil && !whole() {
+		if err = f.lend(k.ctx, 0, -1, func(_ []byte, release func()) error { release(); return nil }); err == nil && !whole() {
 			err = fmt.Errorf("%q finds no room in the cache", path)
 		}
 	}

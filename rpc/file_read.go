@@ -1,15 +1,9 @@
 package rpc
 
 import (
-	"slices"
-
 	"quorate/origins"
 	quoratev1 "quorate/proto/quorate/v1"
 )
-
-// maxDataBytes bounds the bytes of a file in one message, which then fits a buffer of 32 KiB:
-// gRPC's next size is 1 MiB, and both ends clear all of that for each message.
-const maxDataBytes = 32<<10 - 16
 
 // ReadFile sends the description of a file, bytes of that version, and the trailer.
 func (f *fileService) ReadFile(request *quoratev1.ReadFileRequest, stream quoratev1.FileService_ReadFileServer) error {
@@ -29,7 +23,7 @@ func (f *fileService) ReadFile(request *quoratev1.ReadFileRequest, stream quorat
 		length = -1
 	}
 	w := &fileSender{service: f, stream: stream, file: file}
-	if err := file.Copy(ctx, w, request.GetOffset(), length); err != nil {
+	if err := file.Lend(ctx, request.GetOffset(), length, w.send); err != nil {
 		return err
 	}
 	if err := w.begin(); err != nil {
@@ -54,16 +48,10 @@ func (s *fileSender) begin() error {
 	return s.stream.Send(&quoratev1.ReadFileResponse{Header: s.service.header(), Part: &quoratev1.ReadFileResponse_File{File: s.file.Info()}})
 }
 
-// Write implements io.Writer. Send has encoded the bytes when it returns.
-func (s *fileSender) Write(p []byte) (n int, err error) {
+// send hands a piece to gRPC, which releases it when it is on its way.
+func (s *fileSender) send(piece []byte, release func()) error {
 	if err := s.begin(); err != nil {
-		return 0, err
+		return err
 	}
-	for data := range slices.Chunk(p, maxDataBytes) {
-		if err := s.stream.Send(&quoratev1.ReadFileResponse{Part: &quoratev1.ReadFileResponse_Data{Data: data}}); err != nil {
-			return n, err
-		}
-		n += len(data)
-	}
-	return n, nil
+	return s.stream.SendMsg(&lentPiece{piece, release})
 }

@@ -82,7 +82,7 @@ func TestReadFileSendsDescriptionBytesAndTrailer(t *testing.T) {
 		offset, length int64
 		want           []byte
 	}{
-		{0, 0, data}, {3, 4, data[3:7]}, {1, maxDataBytes + 1, data[1 : maxDataBytes+2]},
+		{0, 0, data}, {3, 4, data[3:7]}, {1, cache.ChunkSize + 1, data[1 : cache.ChunkSize+2]},
 		{size - 2, 1<<63 - 1, data[size-2:]}, {size, 0, nil}, {1<<63 - 1, 1<<63 - 1, nil},
 	} {
 		all, err := drain(files.ReadFile(testContext(t), &quoratev1.ReadFileRequest{Path: "/a/f", Offset: test.offset, Length: test.length}))
@@ -91,7 +91,7 @@ func TestReadFileSendsDescriptionBytesAndTrailer(t *testing.T) {
 		}
 		var got []byte
 		for _, message := range all[1 : len(all)-1] {
-			if got = append(got, message.GetData()...); len(message.GetData()) > maxDataBytes {
+			if got = append(got, message.GetData()...); len(message.GetData()) > cache.ChunkSize {
 				t.Errorf("a message has %d bytes", len(message.GetData()))
 			}
 		}
