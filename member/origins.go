@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"path/filepath"
 	"time"
@@ -34,6 +33,7 @@ func (p *parts) openOrigins(m *Member) error {
 	}
 	m.tree = origins.New(origins.Config{
 		Member: s.Member, Open: s.opener().Open, Relay: m.relay.Driver, Cache: m.cache, Health: health, Logger: p.logger,
+		Current: func(ctx context.Context) error { return m.registry.current(ctx) },
 	})
 	m.registry = newRegistryFeed(m.node, m.tree.Apply, filepath.Join(s.DataDir, registryFile), p.logger)
 	m.relay.Attach(relay.Config{
@@ -69,17 +69,7 @@ func (m *Member) closeOrigins() error {
 
 // routes are the paths of the HTTP port beside REST and the page.
 func (p *parts) routes(m *Member) map[string]func(http.ResponseWriter, *http.Request, pki.Identity) {
-	files := web.New(m.tree)
-	routes := map[string]func(http.ResponseWriter, *http.Request, pki.Identity){
-		"GET /files/": func(w http.ResponseWriter, r *http.Request, who pki.Identity) {
-			if err := m.registry.current(r.Context()); errors.Is(err, origins.ErrUnavailable) {
-				w.Header().Set("Retry-After", "1")
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-				return
-			}
-			files(w, r, who)
-		},
-	}
+	routes := map[string]func(http.ResponseWriter, *http.Request, pki.Identity){"GET /files/": web.New(m.tree)}
 	for pattern, serve := range p.ncmpRoutes(m) {
 		routes[pattern] = serve
 	}

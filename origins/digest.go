@@ -132,7 +132,7 @@ func (r replica) readWhole(ctx context.Context, fromOrigin bool) (*digest, error
 // Verify reads every replica of a file from its origin, and calls each with its SHA-256. From then
 // on this member tells replicas apart by these.
 func (t *Tree) Verify(ctx context.Context, who pki.Role, path string, each func(*quoratev1.VerifyFileResponse) error) error {
-	path, err := t.admit(who, path)
+	path, err := t.admit(ctx, who, path)
 	if err != nil {
 		return err
 	}

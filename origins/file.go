@@ -52,7 +52,7 @@ func (t *Tree) Open(ctx context.Context, who pki.Role, path string, options Open
 }
 
 func (t *Tree) open(ctx context.Context, who pki.Role, path string, options OpenOptions) (*File, error) {
-	path, err := t.admit(who, path)
+	path, err := t.admit(ctx, who, path)
 	if err != nil {
 		return nil, err
 	}

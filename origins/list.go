@@ -42,7 +42,7 @@ func (s *source) silent() bool {
 
 // List returns a page of a directory. The token is the last name, so it survives changes.
 func (t *Tree) List(ctx context.Context, who pki.Role, request *quoratev1.ListFilesRequest) (*quoratev1.ListFilesResponse, error) {
-	path, err := t.admit(who, request.GetPath())
+	path, err := t.admit(ctx, who, request.GetPath())
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ type findings struct {
 
 // Stat describes a file or directory.
 func (t *Tree) Stat(ctx context.Context, who pki.Role, path string, fresh bool) (*quoratev1.FileInfo, error) {
-	path, err := t.admit(who, path)
+	path, err := t.admit(ctx, who, path)
 	if err != nil {
 		return nil, err
 	}

@@ -93,3 +93,20 @@ func TestPathsThatLeaveTheRootAreRefused(t *testing.T) {
 		r.refuses("/", OpenOptions{}, ErrIsDirectory)
 	})
 }
+
+func TestNothingIsServedWithoutACurrentRegistry(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.pair("f", []byte("x"))
+		r.reads("/f", []byte("x"), "a")
+		r.tree.config.Current = func(context.Context) error { return ErrUnavailable }
+		r.refuses("/f", OpenOptions{}, ErrUnavailable)
+		_, stat := r.tree.Stat(r.Context(), operator, "/f", false)
+		_, list := r.tree.List(r.Context(), operator, nil)
+		_, route := r.tree.Route(r.Context(), operator, "/f", false)
+		for i, err := range []error{stat, list, route, r.tree.Verify(r.Context(), operator, "/f", nil), r.tree.Watch(r.Context(), operator, "/", false, nil)} {
+			if !errors.Is(err, ErrUnavailable) {
+				r.Errorf("call %d: %v", i, err)
+			}
+		}
+	})
+}

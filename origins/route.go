@@ -84,7 +84,7 @@ func (c candidate) class(state quoratev1.OriginState) int {
 
 // Route says which origin a read of a path would go to, and why. It asks every origin once.
 func (t *Tree) Route(ctx context.Context, who pki.Role, path string, fresh bool) (*quoratev1.RouteFileResponse, error) {
-	path, err := t.admit(who, path)
+	path, err := t.admit(ctx, who, path)
 	if err != nil {
 		return nil, err
 	}

@@ -30,6 +30,9 @@ type Config struct {
 	Cache *cache.Cache
 	// Health has the settings by type. What is zero is that of DefaultHealth.
 	Health map[string]Health
+	// Current is asked before each call for a path. It waits until the tree has the member's registry,
+	// or says with ErrUnavailable why there is none to go by. It may be nil.
+	Current func(context.Context) error
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -231,8 +234,11 @@ func (v *view) allow(who pki.Role, path string) error {
 }
 
 // admit parses a caller's path and checks his right to it.
-func (t *Tree) admit(who pki.Role, path string) (string, error) {
+func (t *Tree) admit(ctx context.Context, who pki.Role, path string) (string, error) {
 	inside, err := parsePath(path)
+	if err == nil && t.config.Current != nil {
+		err = t.config.Current(ctx)
+	}
 	if err != nil {
 		return "", err
 	}

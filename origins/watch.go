@@ -33,6 +33,10 @@ type watcher struct {
 // Watch calls each for what changes in and below a directory, until ctx ends, each fails, or no
 // origin is left there. The first event is STARTED. Events are shared, and must not be changed.
 func (t *Tree) Watch(ctx context.Context, who pki.Role, path string, hidden bool, each func(*quoratev1.FileEvent) error) error {
+	inside, err := t.admit(ctx, who, path)
+	if err != nil {
+		return err
+	}
 	info, err := t.Stat(ctx, who, path, false)
 	switch {
 	case errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotProven):
@@ -41,10 +45,7 @@ func (t *Tree) Watch(ctx context.Context, who pki.Role, path string, hidden bool
 	case !info.GetDirectory():
 		return fmt.Errorf("%q %w: watch the directory that it is in", info.GetPath(), ErrNotDirectory)
 	}
-	w := &watcher{who: who, hidden: hidden, feeds: make(map[*origin]*feed), wake: make(chan struct{}, 1)}
-	if w.path, err = parsePath(path); err != nil {
-		return err
-	}
+	w := &watcher{who: who, path: inside, hidden: hidden, feeds: make(map[*origin]*feed), wake: make(chan struct{}, 1)}
 	t.mu.Lock()
 	t.watchers[w] = true
 	for _, place := range slices.Sorted(maps.Keys(t.unhealthy)) {

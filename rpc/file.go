@@ -60,8 +60,6 @@ func fileFailure(err error) failure {
 // Files is the data plane of a member. All fields are required.
 type Files struct {
 	Tree *origins.Tree
-	// Current waits until the tree has the member's registry, or says why it has none.
-	Current func(context.Context) error
 	// Health asks all members, after a check of that origin if check is not nil.
 	Health func(ctx context.Context, who pki.Role, check *string) []*quoratev1.MemberOrigins
 }
@@ -80,7 +78,7 @@ func (f *fileService) tree(ctx context.Context) (*origins.Tree, pki.Role, error)
 	if files == nil {
 		return nil, pki.RoleNone, errNoFiles
 	}
-	return files.Tree, callerFrom(ctx).role, files.Current(ctx)
+	return files.Tree, callerFrom(ctx).role, nil
 }
 
 func (f *fileService) header() *quoratev1.ResponseHeader {

@@ -51,7 +51,7 @@ func serveFiles(t testing.TB, config Config, files map[string][]byte) (h *harnes
 	}}})
 	config.Node = &scripted{}
 	config.Files = &Files{
-		Tree: tree, Current: func(context.Context) error { return nil },
+		Tree: tree,
 		Health: func(_ context.Context, who pki.Role, check *string) []*quoratev1.MemberOrigins {
 			return []*quoratev1.MemberOrigins{{Member: fmt.Sprint(who, " checks: ", check != nil)}}
 		},
