@@ -3,6 +3,7 @@ package endpoint
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"strings"
 	"sync"
 
@@ -99,7 +100,7 @@ func (*fileBranch) Owns(k space.Key) bool {
 
 // Enter implements server.Branch.
 func (b *fileBranch) Enter(who server.Identity) server.Visit {
-	return &fileVisit{branch: b, who: roleOfUser(who), handles: map[uint32]*fileHandle{}}
+	return &fileVisit{branch: b, who: roleOfUser(who), handles: map[uint32]*fileHandle{}, last: rand.Uint32()}
 }
 
 // roleOfUser is the role with which a session reads the tree. Other members' probes read nothing.

@@ -36,7 +36,7 @@ type fileVisit struct {
 	branch  *fileBranch
 	who     pki.Role
 	handles map[uint32]*fileHandle
-	last    uint32 // of the handles that were given out
+	last    uint32 // of the handles given out; drawn at first, so that an earlier session's name nothing
 }
 
 // fileHandle is a position in one version of a file.

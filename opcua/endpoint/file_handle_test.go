@@ -153,14 +153,16 @@ func TestHandlesAreLimitedAndEndWithTheirSession(t *testing.T) {
 	s.put("a")
 	url, c := serveFiles(t, s)
 	var full fileClient
+	var handle uint32
 	for range maxAllHandles / maxHandles {
 		full = visit(t, url, "")
-		full.callAll(slices.Repeat([]*ua.CallMethodRequest{callOf("/a", id.FileType_Open, byte(modeRead))}, maxHandles)...)
+		handle = full.open("/a")
+		full.callAll(slices.Repeat([]*ua.CallMethodRequest{callOf("/a", id.FileType_Open, byte(modeRead))}, maxHandles-1)...)
 		full.wantCall(ua.StatusBadTooManyOperations, "/a", id.FileType_Open, byte(modeRead))
 	}
 	c.wantValues(map[string]any{"files/a//OpenCount": uint16(maxAllHandles)})
 	c.wantCall(ua.StatusBadResourceUnavailable, "/a", id.FileType_Open, byte(modeRead))
-	full.wantCall(ua.StatusOK, "/a", id.FileType_Close, uint32(1))
+	full.wantCall(ua.StatusOK, "/a", id.FileType_Close, handle)
 	full.open("/a")
 	if err := full.Close(within(t)); err != nil {
 		t.Fatal(err)
@@ -266,4 +268,14 @@ func TestOriginThatHangsHoldsUpNoLevelAndNoOtherSession(t *testing.T) {
 	if result := <-opened; result == nil || result.StatusCode != ua.StatusOK {
 		t.Errorf("the slow file: %v", result)
 	}
+}
+
+func TestHandleOfAnEarlierSessionNamesNothing(t *testing.T) {
+	s := newStorage(t, "/")
+	s.put("a")
+	url, first := serveFiles(t, s)
+	old := first.open("/a")
+	second := visit(t, url, "")
+	second.open("/a")
+	second.wantCall(ua.StatusBadInvalidArgument, "/a", id.FileType_GetPosition, old)
 }

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/gopcua/opcua/ua"
@@ -34,8 +36,8 @@ func BenchmarkPublish(b *testing.B) {
 	if _, status := pub.createSubscription(&ua.CreateSubscriptionRequest{PublishingEnabled: true}); status != ua.StatusOK {
 		b.Fatal(status)
 	}
-	sub := pub.subs[1]
-	_, status := pub.createItems(&ua.CreateMonitoredItemsRequest{SubscriptionID: 1, ItemsToCreate: []*ua.MonitoredItemCreateRequest{{
+	sub := slices.Collect(maps.Values(pub.subs))[0]
+	_, status := pub.createItems(&ua.CreateMonitoredItemsRequest{SubscriptionID: sub.id, ItemsToCreate: []*ua.MonitoredItemCreateRequest{{
 		ItemToMonitor:       &ua.ReadValueID{NodeID: levelKey.NodeID(), AttributeID: ua.AttributeIDValue},
 		MonitoringMode:      ua.MonitoringModeReporting,
 		RequestedParameters: &ua.MonitoringParameters{},
@@ -43,7 +45,7 @@ func BenchmarkPublish(b *testing.B) {
 	if status != ua.StatusOK {
 		b.Fatal(status)
 	}
-	ack := &ua.SubscriptionAcknowledgement{SubscriptionID: 1}
+	ack := &ua.SubscriptionAcknowledgement{SubscriptionID: sub.id}
 	req := &ua.PublishRequest{SubscriptionAcknowledgements: []*ua.SubscriptionAcknowledgement{ack}}
 	req.SetHeader(&ua.RequestHeader{AuthenticationToken: auth})
 	b.ReportAllocs()

@@ -2,7 +2,6 @@ package server
 
 import (
 	"crypto/rsa"
-	"math"
 	"net"
 	"sync/atomic"
 	"time"
@@ -44,9 +43,9 @@ type engine struct {
 	registry  *registry
 	listeners listeners
 
-	lastPublisher    atomic.Uint64
-	lastSubscription atomic.Uint32
-	lastItem         atomic.Uint32
+	lastPublisher   atomic.Uint64
+	subscriptionIDs *idSource
+	itemIDs         *idSource
 
 	subscriptions atomic.Int64
 	items         atomic.Int64
@@ -59,6 +58,7 @@ type engine struct {
 
 func newEngine(sp *space.Space, limits Limits, wall func() time.Time) *engine {
 	e := &engine{space: sp, limits: limits, wall: wall, schedule: newSchedule()}
+	e.subscriptionIDs, e.itemIDs = newIDSource(), newIDSource()
 	e.hub = &hub{engine: e, watches: make(map[watchKey]*watch)}
 	e.listeners.items = make(map[*item]struct{})
 	e.registry = &registry{limits: &e.limits, subs: make(map[uint32]*subscription)}
@@ -81,20 +81,6 @@ func take(counter *atomic.Int64, n, limit int) bool {
 	}
 	counter.Add(-int64(n))
 	return false
-}
-
-// nextID returns an identifier that no one had before. When all 2³² are used up it returns 0, for ever: an identifier is
-// never given twice, so that no client can meet another's subscription under the id of its own.
-func nextID(last *atomic.Uint32) uint32 {
-	for {
-		n := last.Load()
-		if n == math.MaxUint32 {
-			return 0
-		}
-		if last.CompareAndSwap(n, n+1) {
-			return n + 1
-		}
-	}
 }
 
 // reviseInterval brings an interval that a client asked for, in milliseconds, onto the grid of the timers.

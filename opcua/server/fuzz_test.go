@@ -49,6 +49,7 @@ func FuzzServe(f *testing.F) {
 			return
 		}
 		r := newRig(t, Limits{})
+		r.v.engine.subscriptionIDs.origin, r.v.engine.itemIDs.origin = 0, 0 // The seeds name the id 1.
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {

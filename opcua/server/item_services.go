@@ -108,7 +108,7 @@ func (p *publisher) add(it *item) ua.MonitoredItemCreateResult {
 		e.items.Add(-1)
 		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
 	}
-	if it.id = nextID(&e.lastItem); it.id == 0 {
+	if it.id = e.itemIDs.next(); it.id == 0 {
 		e.forget(it)
 		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
 	}

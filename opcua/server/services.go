@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 
 	"github.com/gopcua/opcua/ua"
 
@@ -29,7 +28,7 @@ type services struct {
 	ctx        context.Context // ends with the server
 	stop       context.CancelFunc
 
-	lastSession atomic.Uint32
+	sessionIDs *idSource
 }
 
 func newServices(cfg Config, limits Limits) *services {
@@ -40,6 +39,7 @@ func newServices(cfg Config, limits Limits) *services {
 		logger:     cfg.Logger,
 		space:      cfg.Space,
 		engine:     newEngine(cfg.Space, limits, cfg.Now),
+		sessionIDs: newIDSource(),
 		signing:    make(chan struct{}, limits.MaxSignatures),
 	}
 	v.sessions = newSessions(&v.limits)

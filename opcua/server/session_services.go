@@ -105,7 +105,7 @@ func checkClient(ch secureChannel, r *ua.CreateSessionRequest) ua.StatusCode {
 func (v *services) newSession(ch secureChannel, r *ua.CreateSessionRequest) (*session, *ua.NodeID) {
 	token, text := newToken()
 	s := &session{
-		id:          ua.NewNumericNodeID(1, nextID(&v.lastSession)),
+		id:          ua.NewNumericNodeID(1, v.sessionIDs.next()),
 		token:       text,
 		client:      clientKey(ch),
 		timeout:     v.reviseTimeout(r.RequestedSessionTimeout),

@@ -43,7 +43,7 @@ func TestStorm(t *testing.T) {
 	cancel()
 	wait(t, &engine, "the schedule")
 	e := r.v.engine
-	if subs, items := e.lastSubscription.Load(), e.lastItem.Load(); subs < 100 || items < 100 {
+	if subs, items := e.subscriptionIDs.given.Load(), e.itemIDs.given.Load(); subs < 100 || items < 100 {
 		t.Errorf("a poor storm: %d subscriptions, %d items", subs, items)
 	}
 	if e.subscriptions.Load() != 0 || e.items.Load() != 0 || e.queued.Load() != 0 || len(e.hub.watches) != 0 || r.v.sessions.count() != 0 ||

@@ -19,7 +19,7 @@ func (p *publisher) createSubscription(r *ua.CreateSubscriptionRequest) (ua.Resp
 	if len(p.subs) >= e.limits.MaxSubscriptionsPerSession || !take(&e.subscriptions, 1, e.limits.MaxSubscriptions) {
 		return nil, ua.StatusBadTooManySubscriptions
 	}
-	id := nextID(&e.lastSubscription)
+	id := e.subscriptionIDs.next()
 	if id == 0 {
 		e.subscriptions.Add(-1)
 		return nil, ua.StatusBadTooManySubscriptions

@@ -300,7 +300,7 @@ func TestSubscriptionIDsAreNeverReused(t *testing.T) {
 			seen[id] = true
 			r.call(&ua.DeleteSubscriptionsRequest{SubscriptionIDs: []uint32{id}})
 		}
-		r.v.engine.lastSubscription.Store(math.MaxUint32)
+		r.v.engine.subscriptionIDs.given.Store(math.MaxUint32)
 		for range 2 {
 			wantFault(t, r.call(&ua.CreateSubscriptionRequest{}), ua.StatusBadTooManySubscriptions)
 		}

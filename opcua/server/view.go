@@ -2,6 +2,7 @@ package server
 
 import (
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,8 +19,7 @@ type continuations struct {
 	limit int
 	calls atomic.Uint64 // counts the calls, to tell earlier points from those of the call that is under way
 
-	mu   sync.Mutex // a leaf: never held while a page is made
-	last uint64
+	mu   sync.Mutex      // a leaf: never held while a page is made
 	list []*continuation // oldest first
 }
 
@@ -42,8 +42,7 @@ func (c *continuations) put(k *continuation) []byte {
 		}
 		c.list = slices.Delete(c.list, 0, 1)
 	}
-	c.last++
-	k.id = c.last
+	k.id = rand.Uint64() // Not counted: a point of an earlier session must name nothing in this one.
 	c.list = append(c.list, k)
 	return binary.BigEndian.AppendUint64(nil, k.id)
 }
