@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/member"
+	"quorate/opcua/appcert"
 	"quorate/opcua/certstore"
 )
 
@@ -60,6 +61,7 @@ type storedCertificate struct {
 	NotBefore      time.Time `json:"notBefore"`
 	NotAfter       time.Time `json:"notAfter"`
 	File           string    `json:"file"`
+	Problem        string    `json:"problem,omitempty"`
 }
 
 func describeStored(e certstore.Entry) storedCertificate {
@@ -67,9 +69,7 @@ func describeStored(e certstore.Entry) storedCertificate {
 		State: string(e.State), Name: e.Certificate.Subject.CommonName, Fingerprint: e.Fingerprint, File: e.File,
 		NotBefore: e.Certificate.NotBefore.UTC(), NotAfter: e.Certificate.NotAfter.UTC(),
 	}
-	if len(e.Certificate.URIs) > 0 {
-		c.ApplicationURI = e.Certificate.URIs[0].String()
-	}
+	c.ApplicationURI, c.Problem = appcert.URI(e.Certificate), e.Problem
 	return c
 }
 
@@ -93,6 +93,10 @@ func showStored(o *options, entries []certstore.Entry) error {
 	return o.showPlain(map[string]any{"certificates": certificates}, func(p *printer) {
 		rows := make([][]cell, 0, len(certificates))
 		for _, c := range certificates {
+			if c.Problem != "" {
+				rows = append(rows, text(c.State, "can't be read: "+c.Problem, "", "", c.Fingerprint))
+				continue
+			}
 			rows = append(rows, text(c.State, c.Name, c.ApplicationURI, c.NotAfter.Format(time.DateOnly), c.Fingerprint))
 		}
 		p.table([]string{"STATE", "NAME", "APPLICATION URI", "EXPIRES", "FINGERPRINT"}, rows)

@@ -16,7 +16,6 @@ package certstore
 
 import (
 	"crypto/sha256"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -27,6 +26,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/appcert"
 )
 
 // The limits of a store.
@@ -143,8 +144,12 @@ func (s *Store) Verify(chain []byte) ua.StatusCode {
 	if len(chain) > MaxChainBytes {
 		return ua.StatusBadCertificateInvalid
 	}
-	certificates, err := x509.ParseCertificates(chain)
-	if err != nil || len(certificates) == 0 || len(certificates) > MaxChain {
+	certificates, err := appcert.ParseChain(chain)
+	if err != nil {
+		s.unreadable(chain, err)
+		return ua.StatusBadCertificateInvalid
+	}
+	if len(certificates) > MaxChain {
 		return ua.StatusBadCertificateInvalid
 	}
 	status := s.current().judge(certificates, s.o.Now(), s.o.Use, s.o.RequireRevocationLists)

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"quorate/opcua/appcert"
 )
 
 // fileMark tells one state of a file from another.
@@ -87,7 +89,7 @@ func (s *Store) read(marks []fileMark) *lists {
 		}
 		certificates, revocations := parse(content)
 		if len(certificates)+len(revocations) == 0 {
-			s.o.Logger.Warn("a certificate file holds neither certificate nor revocation list", "file", m.path)
+			s.o.Logger.Warn("a certificate file holds neither certificate nor revocation list", "file", m.path, "cause", whyUnreadable(content))
 		}
 		for _, c := range certificates {
 			if m.trusted {
@@ -109,9 +111,9 @@ func (s *Store) read(marks []fileMark) *lists {
 // parse returns the certificates and revocation lists of a file, DER or PEM; what is neither is left out.
 func parse(content []byte) (certificates []*x509.Certificate, revocations []*x509.RevocationList) {
 	take := func(der []byte) {
-		if list, err := x509.ParseCertificates(der); err == nil {
+		if list, err := appcert.ParseChain(der); err == nil {
 			certificates = append(certificates, list...)
-		} else if r, err := x509.ParseRevocationList(der); err == nil {
+		} else if r, err := appcert.ParseRevocationList(der); err == nil {
 			revocations = append(revocations, r)
 		}
 	}
@@ -149,7 +151,7 @@ func ReadCertificates(name string) ([]*x509.Certificate, error) {
 	}
 	certificates, _ := parse(content)
 	if len(certificates) == 0 {
-		return nil, fmt.Errorf("certstore: %s holds no certificate", name)
+		return nil, fmt.Errorf("certstore: %s holds no certificate: %w", name, whyUnreadable(content))
 	}
 	return certificates, nil
 }

@@ -1,7 +1,9 @@
 package certstore
 
 import (
+	"bytes"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +14,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/appcert"
 )
 
 // State is in which list a certificate is.
@@ -31,6 +35,8 @@ type Entry struct {
 	File        string
 	Fingerprint string
 	Certificate *x509.Certificate
+	// Problem is why a rejected certificate can't be read, if so. Certificate has only Raw then.
+	Problem string
 }
 
 // minPrefix is the least of a fingerprint that names a certificate.
@@ -74,7 +80,10 @@ func (s *Store) list(state State, folder string) ([]Entry, error) {
 		}
 		certificates, _ := parse(content)
 		for _, c := range certificates {
-			entries = append(entries, Entry{state, path, Fingerprint(c.Raw), c})
+			entries = append(entries, Entry{State: state, File: path, Fingerprint: Fingerprint(c.Raw), Certificate: c})
+		}
+		if len(certificates) == 0 && state == Rejected && path == s.file(folder, content) {
+			entries = append(entries, Entry{state, path, Fingerprint(content), &x509.Certificate{Raw: content}, whyUnreadable(content).Error()})
 		}
 	}
 	return entries, nil
@@ -92,11 +101,11 @@ func (s *Store) Reject(fingerprint string) (Entry, error) {
 
 // Add puts a certificate (DER) among the trusted ones, whether or not it was ever shown.
 func (s *Store) Add(der []byte) (Entry, error) {
-	c, err := x509.ParseCertificate(der)
+	c, err := appcert.Parse(der)
 	if err != nil {
 		return Entry{}, fmt.Errorf("certstore: %w", err)
 	}
-	e := Entry{Trusted, s.file(trustedCerts, c.Raw), Fingerprint(c.Raw), c}
+	e := Entry{State: Trusted, File: s.file(trustedCerts, c.Raw), Fingerprint: Fingerprint(c.Raw), Certificate: c}
 	if err := write(e.File, c.Raw); err != nil {
 		return Entry{}, fmt.Errorf("certstore: %w", err)
 	}
@@ -126,6 +135,9 @@ func (s *Store) move(fingerprint string, state State, from, to string) (Entry, e
 		if other.Fingerprint != e.Fingerprint {
 			return Entry{}, fmt.Errorf("certstore: fingerprint %s: %w", fingerprint, ErrAmbiguous)
 		}
+	}
+	if e.Problem != "" {
+		return Entry{}, fmt.Errorf("certstore: certificate %s can't be read (%s): give its application a new one", fingerprint, e.Problem)
 	}
 	for _, same := range entries { // Two files may hold the same, and neither may be left behind.
 		e.File = s.file(to, same.Certificate.Raw)
@@ -157,11 +169,38 @@ func (s *Store) refused(c *x509.Certificate, status ua.StatusCode) {
 	if status != ua.StatusBadCertificateUntrusted && status != ua.StatusBadCertificateChainIncomplete {
 		return
 	}
-	file := s.file(rejectedCerts, c.Raw)
+	s.keep(c.Raw, now)
+}
+
+// unreadable is refused for what can't be read. It is kept if it at least begins as certificates do.
+func (s *Store) unreadable(shown []byte, cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.o.Now()
+	if s.lines.spend(now) {
+		s.o.Logger.Warn("a certificate is refused since it can't be read", "cause", cause, "fingerprint", Fingerprint(shown))
+	}
+	if bytes.HasPrefix(shown, []byte{0x30, 0x82}) { // A sequence of 256 bytes or more.
+		s.keep(shown, now)
+	}
+}
+
+// whyUnreadable says why a file, DER or PEM, has no certificate.
+func whyUnreadable(content []byte) error {
+	if block, _ := pem.Decode(content); block != nil {
+		content = block.Bytes
+	}
+	_, err := appcert.ParseChain(content)
+	return err
+}
+
+// keep puts a certificate among the rejected. s.mu is held.
+func (s *Store) keep(der []byte, now time.Time) {
+	file := s.file(rejectedCerts, der)
 	if _, err := os.Stat(file); err == nil || !s.files.spend(now) {
 		return
 	}
-	if err := errors.Join(s.makeRoom(), write(file, c.Raw)); err != nil {
+	if err := errors.Join(s.makeRoom(), write(file, der)); err != nil {
 		s.o.Logger.Error("an unknown certificate is not kept", "error", err)
 	}
 }

@@ -122,6 +122,10 @@ func (c *Channel) identify(h *asymmetricHeader) error {
 		return nil
 	}
 	key, thumbprint, status := leafKey(p, h.certificate)
+	if status == ua.StatusBadCertificateInvalid {
+		// It is refused whatever the answer; who keeps the trust list tells the administrator why.
+		_ = c.verifyClient(h.certificate)
+	}
 	if status != ua.StatusOK {
 		return ending{status, RejectSecurity, "client certificate cannot be used with this policy"}
 	}

@@ -3,9 +3,10 @@ package channel
 import (
 	"crypto/rsa"
 	"crypto/sha1"
-	"crypto/x509"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/appcert"
 )
 
 // Policies are the URIs of the security policies that are implemented.
@@ -89,8 +90,8 @@ func EncryptionAlgorithm(policyURI string) string {
 // leafKey gives the RSA key and the thumbprint of the first certificate of a
 // chain, if the policy accepts the key; otherwise a status that is not StatusOK.
 func leafKey(p *policy, chain []byte) (*rsa.PublicKey, [sha1.Size]byte, ua.StatusCode) {
-	certs, err := x509.ParseCertificates(chain)
-	if err != nil || len(certs) == 0 {
+	certs, err := appcert.ParseChain(chain)
+	if err != nil {
 		return nil, [sha1.Size]byte{}, ua.StatusBadCertificateInvalid
 	}
 	key, ok := certs[0].PublicKey.(*rsa.PublicKey)

@@ -2,11 +2,11 @@ package endpoint
 
 import (
 	"bytes"
-	"crypto/x509"
 	"errors"
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/opcua/appcert"
 	"quorate/opcua/certstore"
 	"quorate/opcua/channel"
 	"quorate/opcua/login"
@@ -36,8 +36,8 @@ func (c *Config) offers() []channel.SecurityOffer {
 // a certificate, would be (docs/decisions/0004). The topology is the current one and the one that this member has adopted, so
 // that a member which comes or goes is known for as long as it probes.
 func (c *Config) isMember(application []byte) bool {
-	certificate, err := x509.ParseCertificate(application)
-	if err != nil || len(certificate.URIs) != 1 {
+	certificate, err := appcert.Parse(application)
+	if err != nil || len(appcert.URIs(certificate)) != 1 {
 		return false
 	}
 	if chain, _ := c.Certificate(); bytes.HasPrefix(chain, application) {
@@ -46,7 +46,7 @@ func (c *Config) isMember(application []byte) bool {
 	if c.Applications == nil {
 		return false // Nobody has looked at the certificate.
 	}
-	return c.declares(certificate.URIs[0].String())
+	return c.declares(appcert.URI(certificate))
 }
 
 // declares reports whether an ApplicationUri is that of a server of the topology: of the current one, or of the one that this member has adopted.
@@ -120,8 +120,8 @@ func (c *Config) certifiedUser(certificate []byte) (server.Identity, ua.StatusCo
 	if c.UserCertificates.Verify(certificate) != ua.StatusOK {
 		return server.Identity{}, ua.StatusBadIdentityTokenRejected
 	}
-	chain, err := x509.ParseCertificates(certificate)
-	if err != nil || len(chain) == 0 {
+	chain, err := appcert.ParseChain(certificate)
+	if err != nil {
 		return server.Identity{}, ua.StatusBadIdentityTokenInvalid
 	}
 	if c.Users != nil {

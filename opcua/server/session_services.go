@@ -3,13 +3,13 @@ package server
 import (
 	"bytes"
 	"crypto/rand"
-	"crypto/x509"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/opcua/appcert"
 	"quorate/opcua/channel"
 )
 
@@ -87,17 +87,15 @@ func checkClient(ch secureChannel, r *ua.CreateSessionRequest) ua.StatusCode {
 	if leaf == nil || !bytes.Equal(leaf, leafOf(r.ClientCertificate)) {
 		return ua.StatusBadSecurityChecksFailed
 	}
-	cert, err := x509.ParseCertificate(leaf)
+	cert, err := appcert.Parse(leaf)
 	if err != nil {
 		return ua.StatusBadCertificateInvalid
 	}
 	if r.ClientDescription == nil {
 		return ua.StatusBadCertificateURIInvalid
 	}
-	for _, uri := range cert.URIs {
-		if uri.String() == r.ClientDescription.ApplicationURI {
-			return ua.StatusOK
-		}
+	if slices.Contains(appcert.URIs(cert), r.ClientDescription.ApplicationURI) {
+		return ua.StatusOK
 	}
 	return ua.StatusBadCertificateURIInvalid
 }
@@ -238,8 +236,8 @@ func leafOf(chain []byte) []byte {
 	if len(chain) == 0 {
 		return nil
 	}
-	certs, err := x509.ParseCertificates(chain)
-	if err != nil || len(certs) == 0 {
+	certs, err := appcert.ParseChain(chain)
+	if err != nil {
 		return nil
 	}
 	return certs[0].Raw
