@@ -67,7 +67,8 @@ func (p *prober) Close() { p.http.CloseIdleConnections() }
 
 func (p *prober) session(ctx context.Context, endpointURL, name string) (*session.Session, error) {
 	certificate, key := p.certificate()
-	return session.Open(ctx, endpointURL, session.Options{PreferNone: true, Certificate: certificate, Key: key, Name: name})
+	// A probe has no password, and must reach whoever answers, by any address, to say who that is.
+	return session.Open(ctx, endpointURL, session.Options{PreferNone: true, AllowMismatch: true, Certificate: certificate, Key: key, Name: name})
 }
 
 func (p *prober) SelfTest(ctx context.Context, endpointURL, node string) error {

@@ -46,6 +46,7 @@ type uaFlags struct {
 	userCertificate string
 	userKey         string
 	trust           []string
+	allowMismatch   bool
 }
 
 func addUAFlags(cmd *cobra.Command) *uaFlags {
@@ -61,6 +62,8 @@ func addUAFlags(cmd *cobra.Command) *uaFlags {
 	flags.StringVar(&f.userKey, "user-key", "", "`FILE` with the key (PEM) of --user-certificate")
 	flags.StringArrayVar(&f.trust, "trust", nil, "`FILE` (DER or PEM) with the certificate of the server, or of who signed it; again for more. Without it the certificate that a server "+
 		"shows first is remembered in known_servers of --certificate-dir, and another one is refused; servers at loopback addresses are not asked")
+	flags.BoolVar(&f.allowMismatch, "allow-mismatch", false, "take a server whose certificate names other hosts or another ApplicationUri, "+
+		"or whose endpoints are not those that discovery gave")
 	cmd.MarkFlagsMutuallyExclusive("user", "user-certificate")
 	cmd.MarkFlagsRequiredTogether("user-certificate", "user-key")
 	must(cmd.RegisterFlagCompletionFunc("policy", cobra.FixedCompletions(session.PolicyNames(), cobra.ShellCompDirectiveNoFileComp)))
@@ -103,10 +106,13 @@ func (f *uaFlags) client(nodes []string, notices io.Writer) (uaclient.Config, er
 	if err := f.checkSecurity(); err != nil {
 		return config, err
 	}
-	config.Policy, config.Mode = f.policy, f.securityMode
+	config.Policy, config.Mode, config.AllowMismatch = f.policy, f.securityMode, f.allowMismatch
 	if f.policy == session.None {
 		if len(f.trust) > 0 {
 			return config, fmt.Errorf("--trust: with policy %s a server shows no certificate", session.None)
+		}
+		if dir, err := f.directory(); err == nil { // Without one no server is known.
+			config.VerifyRecipient = (&serverTrust{known: filepath.Join(dir, knownServersFile)}).verifyRecipient
 		}
 		return config, nil
 	}
@@ -183,15 +189,23 @@ func (f *uaFlags) loadCertificate(config *uaclient.Config) (dir string, err erro
 	if err != nil {
 		host = "localhost"
 	}
-	if dir = f.certificateDir; dir == "" {
-		base, err := os.UserConfigDir()
-		if err != nil {
-			return "", fmt.Errorf("--certificate-dir: missing: %w", err)
-		}
-		dir = filepath.Join(base, "quorate")
+	if dir, err = f.directory(); err != nil {
+		return "", err
 	}
 	config.Certificate, config.Key, err = pki.EnsureApplicationCertificate(dir, "urn:quorate:client:"+host, []string{host}, time.Now())
 	return dir, err
+}
+
+// directory is where this client keeps its certificate and the servers that it knows.
+func (f *uaFlags) directory() (string, error) {
+	if f.certificateDir != "" {
+		return f.certificateDir, nil
+	}
+	base, err := os.UserConfigDir()
+	if err != nil {
+		return "", fmt.Errorf("--certificate-dir: missing: %w", err)
+	}
+	return filepath.Join(base, "quorate"), nil
 }
 
 func newUARead(o *options) *cobra.Command {
@@ -353,5 +367,11 @@ func (o *options) showLine(row []cell, value any) error {
 // serverError is a failure of an OPC UA server, or of the way to it.
 type serverError struct{ err error }
 
-func (e *serverError) Error() string { return e.err.Error() }
+func (e *serverError) Error() string {
+	if errors.Is(e.err, session.ErrMismatch) {
+		return e.err.Error() + "; correct --endpoint or the server's certificate, or take it as it is with --allow-mismatch"
+	}
+	return e.err.Error()
+}
+
 func (e *serverError) Unwrap() error { return e.err }

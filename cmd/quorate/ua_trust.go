@@ -71,6 +71,20 @@ func (t *serverTrust) verify(endpointURL string, shown []byte) error {
 	return t.verifyKnown(endpointURL, shown)
 }
 
+// verifyRecipient is session.Options.VerifyRecipient: the password for a known server is encrypted
+// for no other certificate than its own. None is remembered, since nobody has proved to own it.
+func (t *serverTrust) verifyRecipient(endpointURL string, shown []byte) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if before, _, err := t.look(endpointURL); err != nil || before == "" {
+		return err
+	}
+	if len(shown) == 0 {
+		return errors.New("the server shows no certificate to encrypt the password for")
+	}
+	return t.verifyKnown(endpointURL, shown)
+}
+
 // verifyTrusted wants a certificate of --trust, or one that such a certificate has signed.
 func (t *serverTrust) verifyTrusted(shown []byte, now time.Time) error {
 	if shown == nil {

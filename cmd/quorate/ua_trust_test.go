@@ -56,6 +56,10 @@ func TestTrustOnFirstUse(t *testing.T) {
 	wantError(t, open().verify("opc.tcp://plant:4840", other), "another certificate than before: SHA-256 "+certstore.Fingerprint(other)+", not "+certstore.Fingerprint(first))
 	wantError(t, open().verify("opc.tcp://plant:4840", nil), "offers no security now")
 	wantError(t, open().verify("opc.tcp://plant:4840", []byte("no certificate")), "no certificate")
+	wantError(t, open().verifyRecipient("opc.tcp://plant:4840", first), "") // With --policy None.
+	wantError(t, open().verifyRecipient("opc.tcp://plant:4840", other), "another certificate than before")
+	wantError(t, open().verifyRecipient("opc.tcp://plant:4840", nil), "no certificate")
+	wantError(t, open().verifyRecipient("opc.tcp://new:4840", other), "") // And it is not remembered.
 	for _, here := range []string{"opc.tcp://127.0.0.1:4840", "opc.tcp://localhost:4840", "opc.tcp://[::1]:4840"} {
 		wantError(t, open().verify(here, first), "")
 		wantError(t, open().verify(here, other), "")

@@ -77,6 +77,10 @@ type Config struct {
 	// others say of it, because it is known to lead there from here.
 	URL string
 	// Session has the security and the user, the same for all servers. Its RequestTimeout is not used.
+	//
+	// Before a user is named, each server must show a certificate for the host of its URL and for the
+	// ApplicationUri under which the set lists it; Session.ApplicationURI is for the server of URL
+	// alone. A program whose servers' certificates name other hosts has to set Session.AllowMismatch.
 	Session session.Options
 	// Mode is what is held ready at the servers that are not in use. Auto takes it from the server's RedundancySupport.
 	Mode Mode

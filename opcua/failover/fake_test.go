@@ -43,6 +43,7 @@ type fake struct {
 	noLevel   bool                         // is too old to know ServiceLevel
 	announced string                       // its URL as others tell it, where that is not url
 	nonsense  func(ua.Request) ua.Response // may answer instead
+	meant     string                       // the ApplicationUri that the last session was meant for
 	nextSub   uint32
 	conns     []*fakeConn
 	published map[uint32]*ua.NotificationMessage // for Republish
@@ -155,7 +156,7 @@ func (p *plant) dialled(name string) (n int) {
 	return n
 }
 
-func (p *plant) dial(ctx context.Context, url string, _ session.Options) (conn, error) {
+func (p *plant) dial(ctx context.Context, url string, o session.Options) (conn, error) {
 	p.mu.Lock()
 	p.dials = append(p.dials, url)
 	f := p.servers[url]
@@ -170,6 +171,7 @@ func (p *plant) dial(ctx context.Context, url string, _ session.Options) (conn, 
 		p.mu.Lock()
 		return nil, ctx.Err()
 	}
+	f.meant = o.ApplicationURI
 	c := &fakeConn{server: f, gone: make(chan struct{}), news: make(chan struct{}, 1), next: 1}
 	f.conns = append(f.conns, c)
 	return c, nil

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +113,9 @@ func (l *link) run(ctx context.Context) {
 func (l *link) once(ctx context.Context, want *role) error {
 	opening, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	c, err := l.client.dial(opening, l.target.url, l.client.cfg.Session)
+	options := l.client.cfg.Session
+	options.ApplicationURI = cmp.Or(l.target.uri, options.ApplicationURI)
+	c, err := l.client.dial(opening, l.target.url, options)
 	if err != nil {
 		return err
 	}

@@ -95,9 +95,8 @@ func (o Options) choose(endpoints []*ua.EndpointDescription) (*ua.EndpointDescri
 func (o Options) rank(e *ua.EndpointDescription) int {
 	name, known := strings.CutPrefix(e.SecurityPolicyURI, ua.SecurityPolicyURIPrefix)
 	strength := slices.Index(policies, name)
-	overTCP := e.TransportProfileURI == "" || e.TransportProfileURI == binaryTransport
 	switch {
-	case !known || strength < 0 || !overTCP, o.Policy != "" && name != o.Policy, o.Mode != "" && e.SecurityMode != modes[o.Mode]:
+	case !known || strength < 0 || !overTCP(e), o.Policy != "" && name != o.Policy, o.Mode != "" && e.SecurityMode != modes[o.Mode]:
 		return 0
 	case name != None && (e.SecurityMode == ua.MessageSecurityModeSign || e.SecurityMode == ua.MessageSecurityModeSignAndEncrypt):
 		return int(e.SecurityMode)*len(policies) + strength
@@ -107,6 +106,10 @@ func (o Options) rank(e *ua.EndpointDescription) int {
 		return int(ua.MessageSecurityModeSignAndEncrypt+1) * len(policies) // Above all others.
 	}
 	return 1
+}
+
+func overTCP(e *ua.EndpointDescription) bool {
+	return e.TransportProfileURI == "" || e.TransportProfileURI == binaryTransport
 }
 
 // takesAnybody reports whether an endpoint takes anonymous users.

@@ -56,6 +56,17 @@ type Options struct {
 	// Verify decides whether the server is the one that is meant, before anything is said to it: by its certificate (DER, with its issuers behind it where the
 	// server shows them), nil at an endpoint without security. The channel proves that the server has the key. Nil is whatever answers.
 	Verify func(endpointURL string, certificate []byte) error
+	// VerifyRecipient is asked after Verify where a user logs in at an endpoint without security. It
+	// gets the certificate for which the password is encrypted; nothing proves that the server has
+	// its key. Nil takes any.
+	VerifyRecipient func(endpointURL string, certificate []byte) error
+	// ApplicationURI is that of the server that is meant. Empty is any.
+	ApplicationURI string
+	// AllowMismatch takes a server that is otherwise refused with ErrMismatch: its certificate does
+	// not name the host of the URL, its ApplicationUri is not the certificate's or the one that is
+	// meant, or it lists other endpoints in the session than at discovery. A program whose servers'
+	// certificates name other hosts has to set it. Then Verify alone tells servers apart.
+	AllowMismatch bool
 	// Name is the session's name, for people who look at the server.
 	Name string
 	// RequestTimeout bounds each request, whatever its context allows; 0 means the default. A Publish may have to wait long.
@@ -90,15 +101,6 @@ func Open(ctx context.Context, endpointURL string, o Options) (s *Session, err e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
 	}
-	if o.Verify != nil {
-		var shown []byte
-		if endpoint.SecurityPolicyURI != ua.SecurityPolicyURINone {
-			shown = endpoint.ServerCertificate
-		}
-		if err := o.Verify(endpointURL, shown); err != nil {
-			return nil, fmt.Errorf("%s: %w", endpointURL, err)
-		}
-	}
 	login, err := o.login(endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
@@ -107,19 +109,24 @@ func Open(ctx context.Context, endpointURL string, o Options) (s *Session, err e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
 	}
+	if err := o.identify(endpointURL, endpoint); err != nil {
+		return nil, fmt.Errorf("%s: %w", endpointURL, err)
+	}
 	client, err := opcua.NewClient(endpointURL, options...)
 	if err != nil {
 		return nil, fmt.Errorf("options for %s: %w", endpointURL, err)
 	}
 	s = newSession(client, endpoint.SecurityPolicyURI)
-	if err := s.open(ctx, login); err != nil {
+	confirm := func(answer *ua.CreateSessionResponse) error { return o.confirm(endpoint, endpoints, answer) }
+	if err := s.open(ctx, login, confirm); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("open a session at %s: %w", endpointURL, err)
 	}
 	return s, nil
 }
 
-func (s *Session) open(ctx context.Context, login *uasc.SessionConfig) (err error) {
+// open names the user only after confirm has taken the answer to CreateSession.
+func (s *Session) open(ctx context.Context, login *uasc.SessionConfig, confirm func(*ua.CreateSessionResponse) error) (err error) {
 	defer guard(&err)
 	if err := s.client.Dial(ctx); err != nil {
 		if errors.Is(err, io.EOF) && s.policy != ua.SecurityPolicyURINone {
@@ -134,6 +141,13 @@ func (s *Session) open(ctx context.Context, login *uasc.SessionConfig) (err erro
 	}
 	if created == nil { // The client only logs that the signature did not verify.
 		return ua.StatusBadApplicationSignatureInvalid
+	}
+	answer, err := answerOf(created)
+	if err != nil {
+		return err
+	}
+	if err := confirm(answer); err != nil {
+		return err
 	}
 	if err := s.client.ActivateSession(ctx, created); err != nil {
 		return err
