@@ -19,7 +19,7 @@ type gopcuaStep struct {
 }
 
 // gopcuaServices takes every step, one after the other in one session.
-func gopcuaServices(t *testing.T, table *compatibility, endpoint string) {
+func gopcuaServices(t *testing.T, table *compatibility, endpoint string, application identity) {
 	ctx, cancel := context.WithTimeout(t.Context(), scenarioLimit)
 	defer cancel()
 	c := gopcuaConnect(ctx, t, endpoint)
@@ -43,7 +43,7 @@ func gopcuaServices(t *testing.T, table *compatibility, endpoint string) {
 		take(s, single)
 		_ = single.Close(ctx) // The session may have ended already.
 	}
-	t.Run("TransferSubscriptions", func(t *testing.T) { gopcuaTransfer(ctx, t, table, endpoint, c) })
+	t.Run("TransferSubscriptions", func(t *testing.T) { gopcuaTransfer(ctx, t, table, endpoint, application) })
 	t.Run("ActivateSession", func(t *testing.T) { gopcuaResume(ctx, t, table, endpoint) })
 }
 

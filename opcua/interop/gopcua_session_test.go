@@ -112,9 +112,11 @@ func gopcuaResume(ctx context.Context, t *testing.T, table *compatibility, endpo
 }
 
 // gopcuaTransfer breaks a client's connection and hands its subscription to another's session.
-func gopcuaTransfer(ctx context.Context, t *testing.T, table *compatibility, endpoint string, c *opcua.Client) {
+func gopcuaTransfer(ctx context.Context, t *testing.T, table *compatibility, endpoint string, application identity) {
+	secure := gopcuaSecure(ctx, t, endpoint, application) // Anonymous clients transfer nothing without.
+	c := gopcuaConnect(ctx, t, endpoint, secure...)
 	cable := newCable(t, strings.TrimPrefix(endpoint, "opc.tcp://"))
-	lost := gopcuaDial(ctx, t, "opc.tcp://"+cable.Addr().String())
+	lost := gopcuaDial(ctx, t, "opc.tcp://"+cable.Addr().String(), secure...)
 	sub, message := published(ctx, t, lost)
 	cable.cut()
 	r := mustCall[*ua.TransferSubscriptionsResponse](ctx, t, c, &ua.TransferSubscriptionsRequest{SubscriptionIDs: []uint32{sub}, SendInitialValues: true})
@@ -128,4 +130,18 @@ func gopcuaTransfer(ctx context.Context, t *testing.T, table *compatibility, end
 	// What the session of a client that is cut off can still tell is of no interest.
 	_ = lost.Close(ctx)
 	table.ran(gopcua, step{"Subscription", "TransferSubscriptions", "after a broken connection, to another session"})
+}
+
+// gopcuaSecure are the options of an anonymous client that signs and encrypts.
+func gopcuaSecure(ctx context.Context, t *testing.T, endpoint string, application identity) []opcua.Option {
+	t.Helper()
+	endpoints, err := opcua.GetEndpoints(ctx, endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := slices.IndexFunc(endpoints, func(e *ua.EndpointDescription) bool { return securityOf(e) == securities[1] })
+	if i < 0 {
+		t.Fatalf("%s does not offer %v", endpoint, securities[1])
+	}
+	return []opcua.Option{opcua.PrivateKey(application.key), opcua.Certificate(application.der), opcua.SecurityFromEndpoint(endpoints[i], ua.UserTokenTypeAnonymous)}
 }

@@ -122,7 +122,7 @@ func TestInterop(t *testing.T) {
 			"node-opcua/matrix":   func(t *testing.T) { matrix(t, table, options(securities[0])) },
 			"node-opcua/services": func(t *testing.T) { services(t, table, options(securities[1])) },
 			"gopcua/matrix":       func(t *testing.T) { gopcuaMatrix(t, table, primary.OPCUA, gopcuaApplication) },
-			"gopcua/services":     func(t *testing.T) { gopcuaServices(t, table, primary.OPCUA) },
+			"gopcua/services":     func(t *testing.T) { gopcuaServices(t, table, primary.OPCUA, gopcuaApplication) },
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 
@@ -188,14 +187,19 @@ func (p *publisher) lockWith(s *subscription) (owner *publisher) {
 	}
 }
 
-// sameUser reports whether two sessions act for the same user. Anonymous users are the same if their applications are, which a
-// certificate has to prove where there is security.
+// sameUser reports whether two sessions act for the same user. Anonymous users are the same if
+// their ApplicationUris are, which takes certificates to prove, though not the same one
+// (Part 4 §5.14.7.1).
 func sameUser(a, b *session) bool {
 	was, is := a.bound.Load(), b.bound.Load()
 	if was == nil || is == nil || was.identity.Name != is.identity.Name {
 		return false
 	}
-	return is.identity.Name != "" || a.application == b.application && bytes.Equal(leafOf(a.certificate), leafOf(b.certificate))
+	return is.identity.Name != "" || a.signed() && b.signed() && a.application == b.application
+}
+
+func (s *session) signed() bool {
+	return s.mode == ua.MessageSecurityModeSign || s.mode == ua.MessageSecurityModeSignAndEncrypt
 }
 
 // resend makes the next message carry a value of every item that reports: the next one that is queued, or else the last one again

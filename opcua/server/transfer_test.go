@@ -25,6 +25,12 @@ func (r *rig) other() *other {
 	return &other{r, ch, r.connect(ch)}
 }
 
+// allAre makes the rig's session, and all that come, those of one user.
+func (r *rig) allAre(name string) {
+	r.v.cfg.Authenticate = func(Credentials) (Identity, ua.StatusCode) { return Identity{Name: name}, ua.StatusOK }
+	r.become(name)
+}
+
 func (o *other) call(req ua.Request) ua.Response {
 	o.t.Helper()
 	return o.ask(o.ch, o.auth, req)
@@ -57,6 +63,7 @@ func lastWord(t testing.TB, resp ua.Response) ua.StatusCode {
 
 func TestTransferFromAnOpenSession(t *testing.T) {
 	inBubble(t, Limits{}, func(t *testing.T, r *rig) {
+		r.allAre("ada")
 		sub := r.subscribe().SubscriptionID
 		r.monitor(sub, levelKey.NodeID(), 10)
 		r.publish()
@@ -113,6 +120,7 @@ func TestSubscriptionOutlivesItsSession(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, Limits{}, func(t *testing.T, r *rig) {
+				r.allAre("ada")
 				sub := r.subscribe().SubscriptionID
 				r.monitor(sub, levelKey.NodeID(), 10)
 				c.end(r)
@@ -159,6 +167,7 @@ func TestDetachedSubscriptionEndsWithItsLifetime(t *testing.T) {
 func TestInitialValuesAfterTransfer(t *testing.T) {
 	for _, initial := range []bool{true, false} {
 		inBubble(t, Limits{}, func(t *testing.T, r *rig) {
+			r.allAre("ada")
 			sub := r.subscribe().SubscriptionID
 			r.monitor(sub, levelKey.NodeID(), 10, named(1, ua.MonitoringModeReporting))
 			r.monitor(sub, levelKey.NodeID(), 10, named(2, ua.MonitoringModeSampling))
@@ -200,12 +209,6 @@ func TestOnlyTheSameUserMayTake(t *testing.T) {
 		}
 		if res := alsoAlice.transfer(false, sub)[0]; res.StatusCode != ua.StatusOK {
 			t.Errorf("the same user: %v", res.StatusCode)
-		}
-		// An anonymous user is who its application is.
-		mine := r.subscribe().SubscriptionID
-		r.v.sessions.find(nobody.auth).application = "urn:another"
-		if res := nobody.transfer(false, mine)[0]; res.StatusCode != ua.StatusBadUserAccessDenied {
-			t.Errorf("another application: %v", res.StatusCode)
 		}
 		want[*ua.CreateSubscriptionResponse](t, alsoAlice.call(create))
 		second := want[*ua.CreateSubscriptionResponse](t, bob.call(create)).SubscriptionID
@@ -262,7 +265,7 @@ func TestDetachedSubscriptionsMakeRoom(t *testing.T) {
 
 func TestTransferWhileSubscriptionsCycleAndEnd(t *testing.T) {
 	s := serve(t)
-	a, b := s.connect(t), s.connect(t)
+	a, b := s.connect(t, secured(ua.MessageSecurityModeSign)...), s.connect(t, secured(ua.MessageSecurityModeSign)...)
 	for range 20 {
 		var sub uint32
 		if err := a.Send(t.Context(), &ua.CreateSubscriptionRequest{RequestedPublishingInterval: 10, PublishingEnabled: true}, func(resp ua.Response) error {
@@ -294,7 +297,7 @@ func TestTransferWhileSubscriptionsCycleAndEnd(t *testing.T) {
 // TestTransferOnTheWire is what a client does whose connection broke so long ago that its session is gone.
 func TestTransferOnTheWire(t *testing.T) {
 	s := serve(t)
-	first := s.connect(t)
+	first := s.connect(t, secured(ua.MessageSecurityModeSign)...)
 	var sub uint32
 	if err := first.Send(t.Context(), &ua.CreateSubscriptionRequest{RequestedPublishingInterval: 10, RequestedMaxKeepAliveCount: 100, PublishingEnabled: true}, func(resp ua.Response) error {
 		sub = resp.(*ua.CreateSubscriptionResponse).SubscriptionID
@@ -311,7 +314,7 @@ func TestTransferOnTheWire(t *testing.T) {
 		t.Fatal(got)
 	}
 	s.demo.set(41)
-	second := s.connect(t)
+	second := s.connect(t, secured(ua.MessageSecurityModeSign)...)
 	if err := second.Send(t.Context(), &ua.TransferSubscriptionsRequest{SubscriptionIDs: []uint32{sub}, SendInitialValues: true}, func(resp ua.Response) error {
 		if res := resp.(*ua.TransferSubscriptionsResponse).Results[0]; res.StatusCode != ua.StatusOK {
 			t.Errorf("%v", res.StatusCode)
