@@ -11,7 +11,7 @@ import (
 type Limits struct {
 	// Of the whole server.
 
-	MaxSessions        int // sessions of all clients; one that was never activated makes room for a new one
+	MaxSessions        int // sessions of all clients; one never activated, or without connection and subscription, makes room
 	MaxSubscriptions   int // subscriptions of all sessions
 	MaxMonitoredItems  int // monitored items of all subscriptions
 	MaxEventItems      int // monitored items that hear of events

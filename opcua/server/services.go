@@ -215,7 +215,7 @@ func (v *services) send(ch secureChannel, requestID uint32, resp ua.Response) {
 // closed is told that a channel has ended. Its active sessions live on until their time-out, for their clients to come back on
 // another channel; those that were never activated can't be any more.
 func (v *services) closed(ch secureChannel) {
-	for _, s := range v.sessions.on(ch) {
+	for _, s := range v.sessions.lose(ch) {
 		if s.bound.Load() == nil {
 			v.close(s, endSubscriptions)
 			continue

@@ -38,6 +38,8 @@ type session struct {
 	seen        atomic.Int64 // the schedule's time of the last request
 	gone        atomic.Bool  // no longer in the table
 	pub         *publisher
+	exempt      bool // the spare places are for it
+	vanished    bool // its channel has ended; under sessions.mu
 
 	// bound is the channel on which the session is active; nil before the first ActivateSession.
 	bound atomic.Pointer[binding]
@@ -124,17 +126,22 @@ func (t *sessions) of(ch secureChannel, token *ua.NodeID) *session {
 	return s
 }
 
-// add puts in a new session, tied to the channel that made it. Where a limit is reached, a session that was never activated makes
-// room, the oldest first, and is returned to be closed: so nobody can keep others out with half-made sessions
-// (Part 4 §5.7.2.1). If there is none, the new one is refused. The limits are higher by the spare places that are kept for such a session.
+// add puts in a new session, tied to the channel that made it. Where a limit is reached, an idle
+// session makes room, and is returned to be closed: so nobody can keep others out with half-made
+// sessions (Part 4 §5.7.2.1), nor by coming and vanishing. If there is none, the new one is refused.
+// For an exempt session the limits are higher by the spare places.
 func (t *sessions) add(s *session, spare int) (evicted *session, status ua.StatusCode) {
+	more, kept := 0, spare
+	if s.exempt {
+		more, kept = spare, 0
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.perClient[s.client] >= t.limits.MaxSessionsPerClient+spare:
-		evicted = t.oldestIdle(func(o *session) bool { return o.client == s.client })
-	case len(t.byToken) >= t.limits.MaxSessions+spare:
-		evicted = t.oldestIdle(func(*session) bool { return true })
+	case t.perClient[s.client] >= t.limits.MaxSessionsPerClient+more:
+		evicted = t.oldestIdle(kept, func(o *session) bool { return o.client == s.client })
+	case len(t.byToken) >= t.limits.MaxSessions+more:
+		evicted = t.oldestIdle(kept, func(*session) bool { return true })
 	default:
 		t.insert(s)
 		return nil, ua.StatusOK
@@ -147,13 +154,49 @@ func (t *sessions) add(s *session, spare int) (evicted *session, status ua.Statu
 	return evicted, ua.StatusOK
 }
 
-func (t *sessions) oldestIdle(match func(*session) bool) (oldest *session) {
+// oldestIdle returns the idle session that has been silent longest of those that match, or nil.
+// Exempt ones count only if there are more of them than places are kept for them.
+func (t *sessions) oldestIdle(kept int, match func(*session) bool) *session {
+	var ofAll, ordinary *session
+	older := func(a, b *session) *session {
+		if a == nil || b.seen.Load() < a.seen.Load() {
+			return b
+		}
+		return a
+	}
 	for _, o := range t.byToken {
-		if o.bound.Load() == nil && match(o) && (oldest == nil || o.seen.Load() < oldest.seen.Load()) {
-			oldest = o
+		if !match(o) {
+			continue
+		}
+		if o.exempt {
+			kept--
+		}
+		if o.idle() {
+			if ofAll = older(ofAll, o); !o.exempt {
+				ordinary = older(ordinary, o)
+			}
 		}
 	}
-	return oldest
+	if kept < 0 {
+		return ofAll
+	}
+	return ordinary
+}
+
+// idle reports whether a session was never activated, or has neither a connection nor a
+// subscription. sessions.mu is held.
+func (s *session) idle() bool {
+	return s.bound.Load() == nil || s.vanished && s.pub.held.Load() == 0
+}
+
+// lose notes that a channel has ended, and returns the sessions that are tied to it.
+func (t *sessions) lose(ch secureChannel) []*session {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.byChannel[ch] {
+		s.vanished = true
+	}
+	return slices.Collect(maps.Keys(t.byChannel[ch]))
 }
 
 func (t *sessions) insert(s *session) {
@@ -213,6 +256,7 @@ func (t *sessions) bind(s *session, b *binding) (left secureChannel, ok bool) {
 	}
 	old := s.channel()
 	s.bound.Store(b)
+	s.vanished = false
 	t.tie(s, b.ch)
 	t.mark(b.ch)
 	if old == b.ch {

@@ -29,10 +29,8 @@ func (v *services) createSession(ch secureChannel, r *ua.CreateSessionRequest) (
 	if status := v.admits(applicationOf(r)); status != ua.StatusOK {
 		return nil, status
 	}
-	spare := 0
-	if v.exempt(applicationOf(r)) {
-		spare = v.cfg.Spare
-	} else if ch.Crowded() {
+	exempt := v.exempt(applicationOf(r))
+	if !exempt && ch.Crowded() {
 		return nil, ua.StatusBadTooManySessions
 	}
 	if len(r.SessionName) > v.limits.MaxSessionNameLength || len(r.EndpointURL) > v.limits.MaxEndpointURLLength {
@@ -53,8 +51,8 @@ func (v *services) createSession(ch secureChannel, r *ua.CreateSessionRequest) (
 		}
 	}
 	s, token := v.newSession(ch, r)
-	s.serverCert = leaf
-	evicted, status := v.sessions.add(s, spare)
+	s.serverCert, s.exempt = leaf, exempt
+	evicted, status := v.sessions.add(s, v.cfg.Spare)
 	if status != ua.StatusOK {
 		return nil, status
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
@@ -16,7 +17,8 @@ import (
 type publisher struct {
 	engine  *engine
 	session *session
-	number  uint64 // by this two publishers are locked in order
+	number  uint64       // by this two publishers are locked in order
+	held    atomic.Int32 // len(subs), for who may not take mu
 
 	mu     sync.Mutex
 	closed bool // the session is: nothing more is parked
@@ -252,6 +254,7 @@ func (p *publisher) end(s *subscription) {
 // disown takes a subscription from the publisher. p.mu is held.
 func (p *publisher) disown(s *subscription) {
 	delete(p.subs, s.id)
+	p.held.Add(-1)
 	p.late = slices.DeleteFunc(p.late, func(o *subscription) bool { return o == s })
 	s.late = false
 }

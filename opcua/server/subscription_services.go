@@ -36,6 +36,7 @@ func (p *publisher) createSubscription(r *ua.CreateSubscriptionRequest) (ua.Resp
 	s.revise(r.RequestedPublishingInterval, r.RequestedLifetimeCount, r.RequestedMaxKeepAliveCount, r.MaxNotificationsPerPublish, r.Priority)
 	s.keepAliveLeft = 1 // The first cycle sends something, so that the client knows that the subscription works.
 	p.subs[id] = s
+	p.held.Add(1)
 	e.registry.add(s)
 	return &ua.CreateSubscriptionResponse{
 		SubscriptionID:            id,

@@ -154,6 +154,7 @@ func (p *publisher) take(s *subscription, initialValues bool, result *ua.Transfe
 	from.serveEnded()
 	s.owner.Store(p)
 	p.subs[s.id] = s
+	p.held.Add(1)
 	p.engine.registry.taken(s)
 	s.signs = p.signs // Each publisher counts its own.
 	s.alive()
