@@ -24,8 +24,8 @@ const (
 	fairQueue = 256 << 10
 	// keepBuffer is the largest buffer that an idle connection keeps.
 	keepBuffer = 4 << 10
-	// lastSequence is the highest sequence number before the next starts below
-	// firstWrapped again (Part 6 §6.7.2.4).
+	// lastSequence is what a sequence number has to exceed before the next starts below
+	// firstWrapped again (Part 6 §6.7.2.4). A client may start again right after it.
 	lastSequence = math.MaxUint32 - 1024
 	firstWrapped = 1024
 )
@@ -72,19 +72,24 @@ func (e ending) Error() string {
 // one with BadEncodingError; the failure to encode is returned too. Other
 // errors are [ErrClosed] and [ErrSlow].
 func (c *Channel) Send(requestID uint32, resp ua.Response) error {
+	return c.SendWithin(requestID, resp, 0)
+}
+
+// SendWithin is Send with one more limit, that of a session, on the bytes of the body. 0 is none.
+func (c *Channel) SendWithin(requestID uint32, resp ua.Response, limit uint32) error {
 	o := &c.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed {
 		return ErrClosed
 	}
-	err := c.appendMessage(requestID, resp)
+	err := c.appendMessage(requestID, resp, limit)
 	if err != nil {
 		status := ua.StatusBadEncodingError
 		if errors.Is(err, errTooLarge) {
 			status, err = ua.StatusBadResponseTooLarge, nil
 		}
-		if faultErr := c.appendMessage(requestID, fault(c.server.now(), resp.Header(), status)); faultErr != nil {
+		if faultErr := c.appendMessage(requestID, fault(c.server.now(), resp.Header(), status), 0); faultErr != nil {
 			return errors.Join(err, faultErr)
 		}
 	}
@@ -114,7 +119,7 @@ var errTooLarge = errors.New("channel: response is too large for the client")
 
 // appendMessage encodes a message into the buffer. After an error, and after a
 // panic of the encoder, the buffer is as it was.
-func (c *Channel) appendMessage(requestID uint32, msg any) (err error) {
+func (c *Channel) appendMessage(requestID uint32, msg any, limit uint32) (err error) {
 	o := &c.out
 	base := len(o.buf)
 	if o.buf == nil {
@@ -138,7 +143,7 @@ func (c *Channel) appendMessage(requestID uint32, msg any) (err error) {
 	size, room := len(buf)-base-symmetricHeader, t.send.maxBody(c.sendChunkSize)
 	chunks := max(1, (size+room-1)/room)
 	if size > c.server.limits.MaxQueueBytes/2 || c.peerMaxMessage > 0 && size > c.peerMaxMessage ||
-		c.peerMaxChunks > 0 && chunks > c.peerMaxChunks {
+		c.peerMaxChunks > 0 && chunks > c.peerMaxChunks || limit > 0 && int64(size) > int64(limit) {
 		return errTooLarge
 	}
 	if chunks == 1 {
@@ -173,7 +178,7 @@ func (c *Channel) putHeader(b []byte, final byte, tokenID, requestID uint32) {
 }
 
 func (o *outgoing) nextSequence() uint32 {
-	if o.sequence >= lastSequence {
+	if o.sequence > lastSequence {
 		o.sequence = 0
 	}
 	o.sequence++

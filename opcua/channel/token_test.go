@@ -414,8 +414,8 @@ func TestSequenceWrap(t *testing.T) {
 			t.Errorf("%d after %d: %v", tt.next, tt.last, err)
 		}
 	}
-	o := outgoing{sequence: lastSequence - 1}
-	if a, b := o.nextSequence(), o.nextSequence(); a != lastSequence || b != 1 {
+	o := outgoing{sequence: 4_294_966_271}
+	if a, b := o.nextSequence(), o.nextSequence(); a != 4_294_966_272 || b != 1 {
 		t.Errorf("sent %d, then %d", a, b)
 	}
 }

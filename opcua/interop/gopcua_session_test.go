@@ -76,7 +76,7 @@ var gopcuaSessions = []gopcuaStep{
 				handle++
 			}
 		}
-		if err := <-ended; !errors.Is(err, ua.StatusBadRequestCancelledByClient) && !errors.Is(err, ua.StatusBadRequestCancelledByRequest) {
+		if err := <-ended; !errors.Is(err, ua.StatusBadRequestCancelledByClient) {
 			t.Errorf("the Publish request ended with %v", err)
 		}
 	}},

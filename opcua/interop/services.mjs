@@ -491,7 +491,7 @@ export const steps = [
   ["Session", "Cancel", "a parked Publish request", async ({ session }) => {
     const sub = await subscribe(session, { requestedPublishingInterval: 60000 });
     const request = new PublishRequest({ requestHeader: { timeoutHint: 60000 } });
-    const waiting = fault("BadRequestCancelledByRequest|BadRequestCancelledByClient", () => send(session, request));
+    const waiting = fault("BadRequestCancelledByClient", () => send(session, request));
     const r = await send(session, new CancelRequest({ requestHandle: request.requestHeader.requestHandle }));
     assert.equal(r.cancelCount, 1);
     await waiting;

@@ -13,6 +13,8 @@ type discard struct{ fakeChannel }
 
 func (*discard) Send(uint32, ua.Response) error { return nil }
 
+func (*discard) SendWithin(uint32, ua.Response, uint32) error { return nil }
+
 // BenchmarkRead is one Read of one value, without decoding, encoding and transport.
 func BenchmarkRead(b *testing.B) {
 	r := newRig(b, Limits{})

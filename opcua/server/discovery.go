@@ -1,8 +1,10 @@
 package server
 
 import (
+	"crypto/x509"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/gopcua/opcua/ua"
 	"github.com/gopcua/opcua/uapolicy"
@@ -87,16 +89,47 @@ func (v *services) description(discoveryURL string) *ua.ApplicationDescription {
 	}
 }
 
-// urlFor returns the URL by which the client came, since that is the one that leads to us through its names, addresses and
-// port forwards: what the request says, else what the connection said, else the address that was connected to.
+// urlFor returns the URL that a request names, if its host is known to be this server. Otherwise it
+// is the default (Part 4 §5.5.2.2): that by which the connection came, since it leads to us through
+// the client's names and port forwards, or else the address that was connected to.
 func (v *services) urlFor(ch secureChannel, requested string) string {
-	for _, s := range []string{requested, ch.EndpointURL()} {
-		if len(s) > v.limits.MaxEndpointURLLength {
-			continue
-		}
-		if u, err := url.Parse(s); err == nil && u.Scheme == "opc.tcp" && u.Hostname() != "" {
-			return s
+	came := ch.EndpointURL()
+	if v.hostOf(came) == "" {
+		came = "opc.tcp://" + ch.LocalAddr().String()
+	}
+	if host := v.hostOf(requested); host != "" && (host == v.hostOf(came) || v.isCalled(ch, host)) {
+		return requested
+	}
+	return came
+}
+
+// hostOf returns the host of an opc.tcp URL in lower case, or nothing if it is no such URL.
+func (v *services) hostOf(s string) string {
+	if len(s) > v.limits.MaxEndpointURLLength {
+		return ""
+	}
+	u, err := url.Parse(s)
+	if err != nil || u.Scheme != "opc.tcp" {
+		return ""
+	}
+	return strings.ToLower(u.Hostname())
+}
+
+// isCalled reports whether a host is the server's: by its address, its discovery URLs or its
+// certificate.
+func (v *services) isCalled(ch secureChannel, host string) bool {
+	urls := []string{"opc.tcp://" + ch.LocalAddr().String()}
+	if v.cfg.Discovery != nil {
+		for _, d := range v.cfg.Discovery() {
+			if d.ApplicationURI == v.cfg.ApplicationURI {
+				urls = append(urls, d.DiscoveryURLs...)
+			}
 		}
 	}
-	return "opc.tcp://" + ch.LocalAddr().String()
+	if slices.ContainsFunc(urls, func(u string) bool { return v.hostOf(u) == host }) {
+		return true
+	}
+	chain, _ := ch.ServerCertificate()
+	cert, err := x509.ParseCertificate(leafOf(chain))
+	return err == nil && cert.VerifyHostname(host) == nil
 }

@@ -153,5 +153,5 @@ func (v *services) runErrand(s *session, st *stay, e errand) {
 	if st.ctx.Err() != nil {
 		status = ua.StatusBadRequestInterrupted // Whoever is at the other end now may be another user.
 	}
-	v.answer(e.ch, e.id, e.req, resp, status)
+	v.answer(e.ch, s, e.id, e.req, resp, status)
 }

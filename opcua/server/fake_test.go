@@ -101,6 +101,10 @@ func (c *fakeChannel) Send(id uint32, resp ua.Response) error {
 	return nil
 }
 
+func (c *fakeChannel) SendWithin(id uint32, resp ua.Response, _ uint32) error {
+	return c.Send(id, resp)
+}
+
 func (c *fakeChannel) Close(reason ua.StatusCode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

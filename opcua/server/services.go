@@ -72,6 +72,7 @@ func (v *services) serve(ch secureChannel, requestID uint32, req ua.Request) {
 	}
 	var resp ua.Response
 	var status ua.StatusCode
+	var s *session
 	switch r := req.(type) {
 	case *ua.FindServersRequest:
 		resp, status = v.findServers(ch, r)
@@ -84,7 +85,6 @@ func (v *services) serve(ch secureChannel, requestID uint32, req ua.Request) {
 	case *ua.ActivateSessionRequest:
 		resp, status = v.activateSession(ch, r)
 	case *ua.PublishRequest:
-		var s *session
 		if s, status = v.session(ch, h); status == ua.StatusOK {
 			if s.bound.Load().identity.allows(r) {
 				s.pub.publish(ch, requestID, r)
@@ -93,18 +93,19 @@ func (v *services) serve(ch secureChannel, requestID uint32, req ua.Request) {
 			status = ua.StatusBadUserAccessDenied
 		}
 	default:
-		if resp, status = v.inSession(ch, requestID, h, req); status == answeredLater {
+		s, status = v.session(ch, h)
+		if resp, status = v.inSession(ch, s, status, requestID, req); status == answeredLater {
 			return
 		}
 	}
-	v.answer(ch, requestID, req, resp, status)
+	v.answer(ch, s, requestID, req, resp, status)
 }
 
 // answeredLater is what a request has in place of a status when it was made an errand.
 var answeredLater = ua.StatusGoodCompletesAsynchronously
 
-// answer sends the response to a request, or a fault unless the status is Good.
-func (v *services) answer(ch secureChannel, requestID uint32, req ua.Request, resp ua.Response, status ua.StatusCode) {
+// answer sends the response to a request, or a fault unless the status is Good. s may be nil.
+func (v *services) answer(ch secureChannel, s *session, requestID uint32, req ua.Request, resp ua.Response, status ua.StatusCode) {
 	var handle uint32
 	if h := req.Header(); h != nil {
 		handle = h.RequestHandle
@@ -114,12 +115,15 @@ func (v *services) answer(ch secureChannel, requestID uint32, req ua.Request, re
 		resp = &ua.ServiceFault{}
 	}
 	resp.SetHeader(v.engine.header(handle, status))
-	v.send(ch, requestID, resp)
+	var limit uint32
+	if s != nil {
+		limit = s.maxResponse
+	}
+	v.send(ch, requestID, resp, limit)
 }
 
-// inSession answers the requests that need a session.
-func (v *services) inSession(ch secureChannel, requestID uint32, h *ua.RequestHeader, req ua.Request) (ua.Response, ua.StatusCode) {
-	s, status := v.session(ch, h)
+// inSession answers the requests that need a session, given what the search for it has found.
+func (v *services) inSession(ch secureChannel, s *session, status ua.StatusCode, requestID uint32, req ua.Request) (ua.Response, ua.StatusCode) {
 	if r, closing := req.(*ua.CloseSessionRequest); closing && (status == ua.StatusOK || status == ua.StatusBadSessionNotActivated) {
 		return v.closeSession(s, r)
 	}
@@ -186,7 +190,8 @@ func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, 
 	return nil, ua.StatusBadServiceUnsupported
 }
 
-// session returns the session of a request. With BadSessionNotActivated too there is one.
+// session returns the session of a request. With BadSessionNotActivated too there is one, which
+// has been closed for it (Part 4 §5.7.3.1).
 func (v *services) session(ch secureChannel, h *ua.RequestHeader) (*session, ua.StatusCode) {
 	s := v.sessions.of(ch, h.AuthenticationToken)
 	if s == nil {
@@ -196,6 +201,7 @@ func (v *services) session(ch secureChannel, h *ua.RequestHeader) (*session, ua.
 		return nil, ua.StatusBadSecureChannelIDInvalid
 	}
 	if s.bound.Load() == nil {
+		v.close(s, endSubscriptions)
 		return s, ua.StatusBadSessionNotActivated
 	}
 	s.seen.Store(int64(v.engine.schedule.now()))
@@ -203,8 +209,8 @@ func (v *services) session(ch secureChannel, h *ua.RequestHeader) (*session, ua.
 }
 
 // send sends a response. A client that is gone needs none; one whose response can't be encoded is told so.
-func (v *services) send(ch secureChannel, requestID uint32, resp ua.Response) {
-	err := ch.Send(requestID, resp)
+func (v *services) send(ch secureChannel, requestID uint32, resp ua.Response, limit uint32) {
+	err := ch.SendWithin(requestID, resp, limit)
 	if err == nil || errors.Is(err, channel.ErrClosed) || errors.Is(err, channel.ErrSlow) {
 		return
 	}

@@ -34,6 +34,7 @@ type session struct {
 	client      string // by what the client is counted
 	application string // the URI that the client gave itself
 	timeout     time.Duration
+	maxResponse uint32 // bytes of a response's body; 0 is no limit
 	timer       timer
 	seen        atomic.Int64 // the schedule's time of the last request
 	gone        atomic.Bool  // no longer in the table

@@ -105,6 +105,7 @@ func (v *services) newSession(ch secureChannel, r *ua.CreateSessionRequest) (*se
 		token:       text,
 		client:      clientKey(ch),
 		timeout:     v.reviseTimeout(r.RequestedSessionTimeout),
+		maxResponse: r.MaxResponseMessageSize,
 		origin:      ch,
 		application: applicationOf(r),
 		policy:      ch.SecurityPolicyURI(),

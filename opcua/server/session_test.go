@@ -1,7 +1,9 @@
 package server
 
 import (
+	"crypto/x509"
 	"math"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/channel"
+	"quorate/testkit"
 )
 
 // inSessionRequests are one of each service that needs an activated session, and some that there are not.
@@ -62,7 +65,7 @@ func TestNothingIsServedWithoutASession(t *testing.T) {
 				wantFault(t, r.ask(other, token, req), ua.StatusBadSessionIDInvalid)
 			}
 			if _, closing := req.(*ua.CloseSessionRequest); !closing { // The one that is served before activation.
-				wantFault(t, r.ask(other, inactive, req), ua.StatusBadSessionNotActivated)
+				wantFault(t, r.ask(other, r.create(other), req), ua.StatusBadSessionNotActivated)
 			}
 			wantFault(t, r.ask(stranger, r.auth, req), ua.StatusBadSecureChannelIDInvalid)
 			wantFault(t, r.ask(stranger, inactive, req), ua.StatusBadSecureChannelIDInvalid)
@@ -288,7 +291,9 @@ func TestUserTokens(t *testing.T) {
 		wantFault(t, ask(token(&ua.X509IdentityToken{})), ua.StatusBadIdentityTokenRejected)
 		wantFault(t, ask(token(&ua.Argument{})), ua.StatusBadIdentityTokenInvalid)
 		wantFault(t, ask(token(nil)), ua.StatusBadIdentityTokenInvalid)
-		wantFault(t, r.ask(r.ch, auth, inSessionRequests()[0]), ua.StatusBadSessionNotActivated)
+		if r.v.sessions.find(auth).bound.Load() != nil {
+			t.Fatal("a token that was refused has activated the session")
+		}
 		want[*ua.ActivateSessionResponse](t, ask(token(&ua.AnonymousIdentityToken{PolicyID: "anonymous"})))
 
 		r.v.cfg.UserTokens = []*ua.UserTokenPolicy{{PolicyID: "user", TokenType: ua.UserTokenTypeUserName, SecurityPolicyURI: ua.SecurityPolicyURINone}}
@@ -311,7 +316,11 @@ func TestUserTokens(t *testing.T) {
 }
 
 func TestDiscoveryAnswersByTheNameThatWasUsed(t *testing.T) {
+	cert := testkit.NewCertificate(t, demoURI, nil, serverIdentity().key, func(c *x509.Certificate) {
+		c.DNSNames, c.IPAddresses = []string{"alias.plant"}, []net.IP{net.IPv6loopback}
+	})
 	inBubble(t, Limits{}, func(t *testing.T, r *rig) {
+		r.ch.chain = cert.Raw
 		r.v.cfg.Offers = append(r.v.cfg.Offers, channel.SecurityOffer{PolicyURI: ua.SecurityPolicyURIBasic256Sha256, Mode: ua.MessageSecurityModeSignAndEncrypt})
 		r.v.cfg.Discovery = func() []*ua.ApplicationDescription {
 			return []*ua.ApplicationDescription{
@@ -320,8 +329,12 @@ func TestDiscoveryAnswersByTheNameThatWasUsed(t *testing.T) {
 			}
 		}
 		for _, c := range []struct{ asked, want string }{
-			{"opc.tcp://alias.plant:14840", "opc.tcp://alias.plant:14840"},
+			{"opc.tcp://alias.plant:14840", "opc.tcp://alias.plant:14840"}, // In the certificate.
 			{"opc.tcp://[::1]:4840/path", "opc.tcp://[::1]:4840/path"},
+			{"opc.tcp://FROM-HELLO:1", "opc.tcp://FROM-HELLO:1"},
+			{"opc.tcp://127.0.0.1:4840", "opc.tcp://127.0.0.1:4840"},
+			{"opc.tcp://some-other-name:4840", "opc.tcp://some-other-name:4840"},
+			{"opc.tcp://peer:4840", "opc.tcp://from-hello:4840"},
 			{"", "opc.tcp://from-hello:4840"},
 			{"http://elsewhere", "opc.tcp://from-hello:4840"},
 			{"opc.tcp://%zz", "opc.tcp://from-hello:4840"},

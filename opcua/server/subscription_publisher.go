@@ -149,7 +149,7 @@ func (p *publisher) answer(a *answer, now time.Time) {
 	a.header = ua.ResponseHeader{Timestamp: now, RequestHandle: r.handle}
 	a.response.ResponseHeader, a.response.Results = &a.header, r.results
 	// A client that can't be sent to is being disconnected by its channel; the message stays there for Republish.
-	_ = r.ch.Send(r.id, &a.response)
+	_ = r.ch.SendWithin(r.id, &a.response, p.session.maxResponse)
 }
 
 func (p *publisher) countParked() int {
@@ -201,7 +201,7 @@ func (p *publisher) dropTimedOut(now time.Duration) {
 func (p *publisher) cancelHandle(handle uint32) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cancel(ua.StatusBadRequestCancelledByRequest, func(r parkedPublish) bool { return r.handle == handle })
+	return p.cancel(ua.StatusBadRequestCancelledByClient, func(r parkedPublish) bool { return r.handle == handle })
 }
 
 // dropChannel drops the requests that came by a channel that the session has left.

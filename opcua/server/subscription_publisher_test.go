@@ -87,7 +87,7 @@ func TestTimeoutHintAndCancel(t *testing.T) {
 		if len(got) != 2 || got[0].id != parked {
 			t.Fatalf("%+v", got)
 		}
-		wantFault(t, got[0].resp, ua.StatusBadRequestCancelledByRequest)
+		wantFault(t, got[0].resp, ua.StatusBadRequestCancelledByClient)
 		if n := want[*ua.CancelResponse](t, got[1].resp).CancelCount; n != 1 {
 			t.Fatalf("cancelled %d", n)
 		}
