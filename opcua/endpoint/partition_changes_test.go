@@ -41,7 +41,7 @@ func subscribe(t testing.TB, c *gopcua.Client, nodes ...string) *subscription {
 			t.Fatal(err)
 		}
 		item := gopcua.NewMonitoredItemCreateRequestWithDefaults(nodeID, ua.AttributeIDValue, uint32(i))
-		item.RequestedParameters.QueueSize, item.RequestedParameters.SamplingInterval = 10, 250
+		item.RequestedParameters.QueueSize, item.RequestedParameters.SamplingInterval = 10, 0
 		items = append(items, item)
 	}
 	res, err := sub.Monitor(within(t), ua.TimestampsToReturnBoth, items...)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/rsa"
+	"math"
 	"net"
 	"sync/atomic"
 	"time"
@@ -91,7 +92,7 @@ func reviseInterval(ms float64, least, most time.Duration) time.Duration {
 	case !(ms > float64(least)/float64(time.Millisecond)): // NaN too
 		d = least
 	case ms < float64(most)/float64(time.Millisecond):
-		d = time.Duration(ms * float64(time.Millisecond))
+		d = time.Duration(math.Ceil(ms * float64(time.Millisecond)))
 	}
 	if rest := d % granularity; rest > 0 {
 		d += granularity - rest

@@ -17,6 +17,8 @@ type item struct {
 	slot  int    // place in watch.items; under watch.mu
 	fresh bool   // has had no value since it joined; under watch.mu
 
+	pace // under watch.mu
+
 	filter    dataFilter    // which changes count; under watch.mu
 	reference *ua.DataValue // the value that was queued last, from which a dead-band counts; under watch.mu
 

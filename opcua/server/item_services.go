@@ -87,8 +87,7 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 	if status != ua.StatusOK {
 		return nil, result, status
 	}
-	key.interval = e.reviseSampling(params.SamplingInterval, publishing, key)
-	it.read = key
+	it.read = e.reviseSampling(params.SamplingInterval, publishing, key)
 	return it, result, ua.StatusOK
 }
 
@@ -180,7 +179,7 @@ func (s *subscription) modify(it *item, params *ua.MonitoringParameters, ts ua.T
 	}
 	key := it.read
 	key.timestamps = ts
-	key.interval = e.reviseSampling(params.SamplingInterval, s.interval, key)
+	key = e.reviseSampling(params.SamplingInterval, s.interval, key)
 	if key == it.read && filter == it.filter {
 		return ua.StatusOK, nil
 	}
@@ -314,22 +313,6 @@ func (e *engine) probe(key watchKey) ua.StatusCode {
 		return dv.Status
 	}
 	return ua.StatusOK
-}
-
-// reviseSampling returns the interval at which a value is sampled: 0 for a value that is pushed (Part 3 §5.6.2: a
-// MinimumSamplingInterval of 0), and for an attribute that is not a value, which does not change. A negative request
-// means the publishing interval (Part 4 §7.21).
-func (e *engine) reviseSampling(ms float64, publishing time.Duration, key watchKey) time.Duration {
-	n, ok := e.space.Node(key.node)
-	if !ok || key.attribute != ua.AttributeIDValue || n.MinimumSamplingInterval == 0 {
-		return 0
-	}
-	if ms < 0 {
-		ms = milliseconds(publishing)
-	}
-	least := reviseInterval(n.MinimumSamplingInterval, e.limits.MinSamplingInterval, e.limits.MaxSamplingInterval)
-	key.interval = reviseInterval(ms, least, e.limits.MaxSamplingInterval)
-	return e.hub.afford(key)
 }
 
 func validMode(m ua.MonitoringMode) bool { return m <= ua.MonitoringModeReporting }

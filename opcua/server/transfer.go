@@ -211,7 +211,9 @@ func (s *subscription) resend() {
 		h.mu.Lock()
 		if w := it.watch; w != nil {
 			w.mu.Lock()
-			if w.last != nil {
+			if it.behind && !it.momentary { // The newer value comes when the item's interval is over.
+				it.repeat(it.reference)
+			} else if w.last != nil {
 				it.reference = w.last
 				it.repeat(w.last)
 			}

@@ -22,7 +22,8 @@ type watchKey struct {
 	indexRange string
 	encoding   ua.QualifiedName
 	timestamps ua.TimestampsToReturn
-	interval   time.Duration // of sampling; 0: the value is pushed, or never changes
+	interval   time.Duration // of sampling; 0: every change
+	pushed     bool          // or never changing: it is not polled, and the interval is its items' alone
 }
 
 // hub has the watches of a server. A thousand sessions that monitor one node are one watch: the node is read once.
@@ -58,7 +59,7 @@ func (k *watchKey) rate() float64 {
 type watch struct {
 	hub    *hub
 	key    watchKey
-	cancel func() // ends the subscription to the space
+	cancel func() // ends the subscription to the space, of a value that is pushed
 	timer  timer
 	closed bool          // under hub.mu
 	next   time.Duration // when the next sample is due, if interval is not 0; under hub.mu
@@ -66,14 +67,17 @@ type watch struct {
 	// changes counts those that no sample has covered. Who takes it from 0 to 1 samples for all: so samples are handed out in the
 	// order in which they were read, and nobody waits for anybody.
 	changes atomic.Int64
+	// due says that the next sample is that of an interval, and not only for items that have joined.
+	due atomic.Bool
 
 	// sampling is held by who samples, for others to wait; it never waits for them, since they hold nothing while they do (see refresh).
 	sampling sync.Mutex
 
-	mu    sync.Mutex // items' queue locks are taken under it
-	items []*item
-	fresh int // how many of items have had no value yet
-	last  *ua.DataValue
+	mu     sync.Mutex // items' queue locks are taken under it
+	items  []*item
+	fresh  int // how many of items have had no value yet
+	last   *ua.DataValue
+	behind bool // some item is
 }
 
 // joined are the watches that the items of one call have joined. A sample is handed to every item of a watch, so there is one for
@@ -98,21 +102,27 @@ func (h *hub) join(it *item, key watchKey, j joined) {
 		h.engine.listen(it)
 		return
 	}
+	now, interval := h.engine.schedule.now(), key.interval
+	if key.pushed {
+		key.interval = 0 // One watch serves all intervals.
+	}
 	w := h.watches[key]
 	if w == nil {
 		w = &watch{hub: h, key: key}
 		w.timer = timer{order: orderSample, fire: w.tick}
 		h.watches[key] = w
 		h.rate += key.rate()
-		w.cancel = h.engine.space.Subscribe(key.node, w.changed)
-		if key.interval > 0 {
-			w.next = h.engine.schedule.now() + key.interval
+		if key.pushed {
+			w.cancel = h.engine.space.Subscribe(key.node, w.changed)
+		} else {
+			w.next = now + key.interval
 			h.engine.schedule.set(&w.timer, w.next)
 		}
 	}
 	it.watch = w
 	w.mu.Lock()
 	it.slot, it.fresh = len(w.items), true
+	it.pace = pace{interval: interval, notBefore: now + interval}
 	w.items = append(w.items, it)
 	w.fresh++
 	w.mu.Unlock()
@@ -148,7 +158,9 @@ func (h *hub) leave(it *item, forGood bool) {
 		return
 	}
 	w.closed = true
-	w.cancel()
+	if w.cancel != nil {
+		w.cancel()
+	}
 	h.engine.schedule.stop(&w.timer)
 	delete(h.watches, w.key)
 	if h.rate -= w.key.rate(); len(h.watches) == 0 {
@@ -163,6 +175,7 @@ func (w *watch) tick(now time.Duration) {
 		if !w.closed {
 			if w.next <= now { // It may be here early, to go on with what changed left to it.
 				w.next = after(w.next, w.key.interval, now)
+				w.due.Store(true)
 			}
 			w.hub.engine.schedule.set(&w.timer, w.next)
 		}
@@ -223,10 +236,18 @@ func (h *hub) refresh(items []*item) {
 	for w := range watches {
 		w.refresh()
 	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, it := range items {
+		if it.watch != nil {
+			it.watch.correct(it)
+		}
+	}
 }
 
 func (w *watch) sample() {
 	e := w.hub.engine
+	due := w.key.pushed || w.due.Swap(false)
 	dv := new(ua.DataValue)
 	var enc *ua.QualifiedName
 	if w.key.encoding != (ua.QualifiedName{}) {
@@ -241,14 +262,7 @@ func (w *watch) sample() {
 		c = compare(w.last, dv)
 	}
 	w.last = dv
-	if c == 0 && w.fresh == 0 {
-		return
+	if c != 0 || w.fresh > 0 || w.behind {
+		w.handOut(c, due)
 	}
-	for _, it := range w.items {
-		if it.fresh || it.filter.passes(c, it.reference, dv) {
-			it.fresh, it.reference = false, dv
-			it.push(dv)
-		}
-	}
-	w.fresh = 0
 }
