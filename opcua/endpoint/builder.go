@@ -12,8 +12,10 @@ import (
 // builder puts nodes into the table. After its first error it does nothing more.
 type builder struct {
 	edit     *space.Edit
-	standard space.Source
-	err      error
+	standard interface {
+		Node(space.Key) (*space.Node, bool)
+	}
+	err error
 }
 
 // override gives a node of the standard a value, and whatever else change sets.

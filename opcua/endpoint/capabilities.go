@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/id"
+	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/server"
 	"quorate/opcua/space"
@@ -17,7 +18,9 @@ var unsupported = keys(
 	id.Server_URIsVersion, id.Server_LocalTime, id.Server_SetSubscriptionDurable,
 	id.Server_ServerRedundancy_ServerNetworkGroups, id.ServerConfiguration, id.PublishSubscribe,
 	id.Dictionaries, id.Resources, id.Server_ServerCapabilities_RoleSet, id.HistoryServerCapabilities,
-	id.Server_ServerCapabilities_AggregateFunctions, id.Server_ServerCapabilities_SoftwareCertificates,
+	id.DataSetClasses, id.Aliases, id.Server_ServerDiagnostics_SamplingIntervalDiagnosticsArray,
+	id.OPCUANamespaceMetadata_DefaultRolePermissions, id.OPCUANamespaceMetadata_DefaultUserRolePermissions,
+	id.OPCUANamespaceMetadata_DefaultAccessRestrictions,
 	id.Server_ServerCapabilities_ConformanceUnits,
 	id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryReadData, id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryReadEvents,
 	id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryUpdateData, id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryUpdateEvents,
@@ -46,6 +49,7 @@ func (e *Endpoint) capabilityNodes(b *builder) {
 	limit := func(set, standard int) uint32 { return uint32(or(set, standard)) }
 	operations := limit(l.MaxOperations, def.MaxOperations)
 	b.constant(id.Server_ServerCapabilities_ServerProfileArray, []string{}) // None is claimed before it is tested.
+	b.constant(id.Server_ServerCapabilities_SoftwareCertificates, []*ua.ExtensionObject{})
 	b.constant(id.Server_ServerCapabilities_LocaleIDArray, []string{"en"})
 	b.constant(id.Server_ServerCapabilities_MinSupportedSampleRate, float64(or(l.MinSamplingInterval, def.MinSamplingInterval))/float64(time.Millisecond))
 	b.constant(id.Server_ServerCapabilities_MaxBrowseContinuationPoints, uint16(or(l.MaxContinuationPoints, def.MaxContinuationPoints)))

@@ -229,6 +229,9 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opcua: %w", err)
 	}
+	if err := e.diagnosticNodes(); err != nil {
+		return nil, errors.Join(fmt.Errorf("opcua: %w", err), e.server.Shutdown(context.Background()))
+	}
 	if err := e.measure(cfg.Metrics); err != nil {
 		return nil, errors.Join(err, e.server.Shutdown(context.Background()))
 	}

@@ -26,7 +26,9 @@ func applicationName(member string) string { return productName + " " + member }
 func (e *Endpoint) statusNodes(b *builder) {
 	b.constant(id.Server_NamespaceArray, e.space.Namespaces())
 	b.constant(id.Server_Auditing, false)
-	b.constant(id.Server_ServerDiagnostics_EnabledFlag, false)
+	if e.cfg.SetMaintenance != nil {
+		b.override(id.Server_RequestServerStateChange, nil, forAdministrators)
+	}
 	b.override(id.Server_EstimatedReturnTime, e.estimatedReturn)
 	b.override(id.Server_ServerStatus, e.serverStatus, sampled(clockSampling))
 	b.constant(id.Server_ServerStatus_StartTime, e.start)

@@ -67,7 +67,7 @@ func (v *services) evict(status ua.StatusCode) (closed int) {
 			continue
 		}
 		left[s.channel()] = struct{}{}
-		v.close(s, endSubscriptions)
+		v.abort(s)
 		closed++
 	}
 	for ch := range left {

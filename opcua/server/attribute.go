@@ -9,7 +9,7 @@ import (
 // The Attribute service set (Part 4 §5.10).
 
 // read reads attributes. Values are always read from their source, so every MaxAge is satisfied.
-func (v *services) read(in scope, r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
+func (v *services) read(in scope, s *session, r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.NodesToRead)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -19,15 +19,24 @@ func (v *services) read(in scope, r *ua.ReadRequest) (ua.Response, ua.StatusCode
 	if !validTimestamps(r.TimestampsToReturn) {
 		return nil, ua.StatusBadTimestampsToReturnInvalid
 	}
-	ctx := space.ReadContext{Now: v.engine.wall()}
+	ctx := space.ReadContext{Now: v.engine.wall(), Role: uint8(s.role())}
 	if len(r.NodesToRead) > 1 {
 		ctx.Shared = new(any)
 	}
 	block := make([]ua.DataValue, len(r.NodesToRead))
 	results := make([]*ua.DataValue, len(block))
+	arrays := 0
 	for i, n := range r.NodesToRead {
 		results[i] = &block[i]
-		in.space.Read(ctx, &block[i], space.KeyOf(n.NodeID), n.AttributeID, n.IndexRange, n.DataEncoding, r.TimestampsToReturn)
+		key := space.KeyOf(n.NodeID)
+		if isDiagnosticsArray(key, n.AttributeID) {
+			if arrays++; arrays > maxArraysPerRead {
+				block[i] = ua.DataValue{EncodingMask: ua.DataValueStatusCode, Status: ua.StatusBadTooManyOperations}
+				continue
+			}
+			v.renewSurvey()
+		}
+		in.space.Read(ctx, &block[i], key, n.AttributeID, n.IndexRange, n.DataEncoding, r.TimestampsToReturn)
 		if status := in.status(ua.StatusOK); isBad(status) {
 			block[i] = ua.DataValue{EncodingMask: ua.DataValueStatusCode, Status: status}
 		}

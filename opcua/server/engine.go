@@ -55,7 +55,8 @@ type engine struct {
 	eventItems    atomic.Int64
 	links         atomic.Int64 // triggering links of all items
 
-	counts counts
+	counts      counts
+	diagnostics diagnostics
 }
 
 func newEngine(sp *space.Space, limits Limits, wall func() time.Time) *engine {

@@ -151,6 +151,7 @@ func (it *item) tell(h *happening) {
 	}
 	if it.happenings.push(h, it.queue.size, it.queue.discardOldest) {
 		s.engine.counts.lostEvents.Add(1)
+		s.record.lostEvents++
 	}
 	it.enlist()
 	it.pull()

@@ -23,6 +23,7 @@ type item struct {
 	reference *ua.DataValue // the value that was queued last, from which a dead-band counts; under watch.mu
 
 	momentary bool // what is queued is read again before it is sent (space.Node); never changes
+	large     bool // is of an array of the diagnostics; never changes
 
 	hears  bool         // of events; else it has the values of an attribute
 	events *eventFilter // which ones, and what of them; written under the lock of the listeners and sub.queueMu, read under either
@@ -51,6 +52,7 @@ func (it *item) push(dv *ua.DataValue) {
 	}
 	if it.queue.push(dv) {
 		s.engine.counts.lostValues.Add(1)
+		s.record.lostValues++
 	}
 	it.enlist()
 	it.pull()

@@ -64,6 +64,7 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 	if read.DataEncoding != nil {
 		key.encoding = *read.DataEncoding
 	}
+	key.role = s.owner.Load().session.roleAt(e.space, key.node)
 	if status := e.probe(key); status != ua.StatusOK {
 		return nil, nil, status
 	}
@@ -81,6 +82,7 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 		it.events, result, status = e.parseEventFilter(params.Filter)
 	} else {
 		it.filter, status = e.parseFilter(params.Filter, key)
+		it.large = isDiagnosticsArray(key.node, key.attribute)
 		node, _ := e.space.Node(key.node) // The probe has found it.
 		it.momentary = node != nil && node.Momentary && key.attribute == ua.AttributeIDValue
 	}
@@ -103,7 +105,7 @@ func (p *publisher) add(it *item) ua.MonitoredItemCreateResult {
 	if len(s.items) >= e.limits.MaxItemsPerSubscription || !take(&e.items, 1, e.limits.MaxMonitoredItems) {
 		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
 	}
-	if it.hears && !take(&e.eventItems, 1, e.limits.MaxEventItems) {
+	if it.hears && !take(&e.eventItems, 1, e.limits.MaxEventItems) || it.large && !take(&e.diagnostics.arrayItems, 1, maxArrayItems) {
 		e.items.Add(-1)
 		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
 	}
@@ -275,6 +277,9 @@ func (p *publisher) subscription(id uint32) (*subscription, time.Duration) {
 // takeQueue reserves a queue, at most of the size that was asked for. Where no more is left, the queue is of one value,
 // which every item may have.
 func (e *engine) takeQueue(it *item, size int) int {
+	if it.large {
+		return 1
+	}
 	if it.hears && size == 0 {
 		size = e.limits.DefaultEventQueueSize
 	}
@@ -291,6 +296,9 @@ func (e *engine) forget(it *item) {
 	if it.hears {
 		e.eventItems.Add(-1)
 	}
+	if it.large {
+		e.diagnostics.arrayItems.Add(-1)
+	}
 }
 
 func (e *engine) returnQueue(it *item) {
@@ -299,17 +307,18 @@ func (e *engine) returnQueue(it *item) {
 	}
 }
 
-// probe reads what is to be monitored, to refuse what can never be read. A value that is bad for the moment is no reason.
+// probe reads what is to be monitored, to refuse what can never be read. A value that is bad for the moment is no reason,
+// nor is one that the user may not read: its item reports that status (Part 4 §5.13.2.1).
 func (e *engine) probe(key watchKey) ua.StatusCode {
 	var dv ua.DataValue
 	var enc *ua.QualifiedName
 	if key.encoding != (ua.QualifiedName{}) {
 		enc = &key.encoding
 	}
-	e.space.Read(space.ReadContext{Now: e.wall()}, &dv, key.node, key.attribute, key.indexRange, enc, key.timestamps)
+	e.space.Read(space.ReadContext{Now: e.wall(), Role: key.role}, &dv, key.node, key.attribute, key.indexRange, enc, key.timestamps)
 	switch dv.Status {
 	case ua.StatusBadNodeIDInvalid, ua.StatusBadNodeIDUnknown, ua.StatusBadAttributeIDInvalid, ua.StatusBadIndexRangeInvalid,
-		ua.StatusBadDataEncodingInvalid, ua.StatusBadDataEncodingUnsupported, ua.StatusBadNotReadable:
+		ua.StatusBadDataEncodingInvalid, ua.StatusBadDataEncodingUnsupported:
 		return dv.Status
 	}
 	return ua.StatusOK

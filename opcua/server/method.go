@@ -82,6 +82,8 @@ func (v *services) find(ctx context.Context, in scope, s *session, object, what 
 		return nil, ua.StatusBadMethodInvalid
 	case !n.Executable || fn == nil:
 		return nil, ua.StatusBadNotExecutable
+	case uint8(s.role()) < n.Role:
+		return nil, ua.StatusBadUserAccessDenied
 	}
 	return func(args []*ua.Variant) (outputs []*ua.Variant, status ua.StatusCode) {
 		if ctx.Err() != nil {

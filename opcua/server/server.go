@@ -130,6 +130,7 @@ func New(cfg Config) (*Server, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{services: v, channels: channels, cancel: cancel}
 	s.running.Go(func() { v.engine.schedule.run(ctx) })
+	s.running.Go(func() { v.keepSurveying(ctx) })
 	return s, nil
 }
 

@@ -106,18 +106,20 @@ var answeredLater = ua.StatusGoodCompletesAsynchronously
 
 // answer sends the response to a request, or a fault unless the status is Good. s may be nil.
 func (v *services) answer(ch secureChannel, s *session, requestID uint32, req ua.Request, resp ua.Response, status ua.StatusCode) {
-	var handle uint32
+	var handle, diagnostics uint32
 	if h := req.Header(); h != nil {
-		handle = h.RequestHandle
+		handle, diagnostics = h.RequestHandle, h.ReturnDiagnostics
 	}
 	v.engine.counts.answered(serviceOf(req), status)
 	if status != ua.StatusOK {
 		resp = &ua.ServiceFault{}
 	}
 	resp.SetHeader(v.engine.header(handle, status))
+	explain(resp, diagnostics)
 	var limit uint32
 	if s != nil {
 		limit = s.maxResponse
+		s.record.answered(countedAs(req), status)
 	}
 	v.send(ch, requestID, resp, limit)
 }
@@ -143,7 +145,7 @@ func (v *services) inSession(ch secureChannel, s *session, status ua.StatusCode,
 func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, ua.StatusCode) {
 	switch r := req.(type) {
 	case *ua.ReadRequest:
-		return v.read(in, r)
+		return v.read(in, s, r)
 	case *ua.WriteRequest:
 		return v.write(in, s, r)
 	case *ua.HistoryReadRequest:
@@ -201,7 +203,7 @@ func (v *services) session(ch secureChannel, h *ua.RequestHeader) (*session, ua.
 		return nil, ua.StatusBadSecureChannelIDInvalid
 	}
 	if s.bound.Load() == nil {
-		v.close(s, endSubscriptions)
+		v.abort(s)
 		return s, ua.StatusBadSessionNotActivated
 	}
 	s.seen.Store(int64(v.engine.schedule.now()))
@@ -223,7 +225,7 @@ func (v *services) send(ch secureChannel, requestID uint32, resp ua.Response, li
 func (v *services) closed(ch secureChannel) {
 	for _, s := range v.sessions.lose(ch) {
 		if s.bound.Load() == nil {
-			v.close(s, endSubscriptions)
+			v.abort(s)
 			continue
 		}
 		s.pub.dropChannel(ch)

@@ -55,6 +55,7 @@ type session struct {
 	mu    sync.Mutex // serialises ActivateSession
 	nonce []byte     // the one that the client's next signature has to cover
 
+	record sessionRecord
 	points continuations
 	stay   *stay // in the branch, nil before the first request of it; under errands.mu
 }

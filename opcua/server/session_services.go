@@ -56,7 +56,9 @@ func (v *services) createSession(ch secureChannel, r *ua.CreateSessionRequest) (
 	if status != ua.StatusOK {
 		return nil, status
 	}
+	v.engine.diagnostics.sessions.Add(1)
 	if evicted != nil {
+		v.engine.diagnostics.aborts.Add(1)
 		v.release(evicted, endSubscriptions)
 	}
 	if status := v.admits(s.application); status != ua.StatusOK { // The server was shut meanwhile, and may not have seen this session.
@@ -114,6 +116,7 @@ func (v *services) newSession(ch secureChannel, r *ua.CreateSessionRequest) (*se
 		nonce:       newNonce(),
 	}
 	s.pub = v.engine.newPublisher(s)
+	s.record.describe(r, v.engine.wall())
 	s.points.limit = v.limits.MaxContinuationPoints
 	s.seen.Store(int64(v.engine.schedule.now()))
 	s.timer = timer{order: orderExpire, fire: func(now time.Duration) { v.expire(s, now) }}
@@ -134,6 +137,7 @@ func (v *services) expire(s *session, now time.Duration) {
 		v.engine.schedule.set(&s.timer, end)
 		return
 	}
+	v.engine.diagnostics.timeouts.Add(1)
 	v.close(s, keepSubscriptions)
 }
 
@@ -191,7 +195,9 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 	}
 	if old != nil && old.identity != identity {
 		v.errands.end(s) // What one user has opened is not the next one's.
+		s.pub.userChanged()
 	}
+	s.record.activated(r, identity)
 	if left != nil {
 		s.pub.dropChannel(left)
 	}
@@ -220,6 +226,14 @@ func (v *services) closeSession(s *session, r *ua.CloseSessionRequest) (ua.Respo
 func (v *services) close(s *session, subscriptions bool) {
 	if v.sessions.remove(s) {
 		v.release(s, subscriptions)
+	}
+}
+
+// abort closes a session that its client has neither closed nor left to time out.
+func (v *services) abort(s *session) {
+	if v.sessions.remove(s) {
+		v.engine.diagnostics.aborts.Add(1)
+		v.release(s, endSubscriptions)
 	}
 }
 

@@ -33,6 +33,7 @@ type subscription struct {
 	sequence      uint32
 	sent          []*ua.NotificationMessage // that are not acknowledged, oldest first
 	items         map[uint32]*item
+	record        subscriptionRecord
 
 	queueMu sync.Mutex // a leaf, held for moments only: whoever changes a value takes it
 	waiting []*item    // those that have values to report
@@ -79,6 +80,9 @@ func (s *subscription) cycle(now time.Duration) {
 			return
 		}
 	}
+	if len(p.parked) == 0 {
+		s.record.wereLate++
+	}
 	s.late = true
 	p.late = append(p.late, s)
 	p.serveLate()
@@ -88,6 +92,7 @@ func (s *subscription) cycle(now time.Duration) {
 // message after it (Part 4 §5.14.1.1). more reports whether values are left for another message.
 func (s *subscription) message(now time.Time) (msg *ua.NotificationMessage, more bool) {
 	s.keepAliveLeft = s.keepAlive
+	s.record.published++
 	m := &draft{message: ua.NotificationMessage{SequenceNumber: s.sequence, PublishTime: now}}
 	msg = &m.message
 	if !s.enabled {
@@ -99,6 +104,8 @@ func (s *subscription) message(now time.Time) (msg *ua.NotificationMessage, more
 	if len(msg.NotificationData) == 0 {
 		return msg, false
 	}
+	s.record.values += uint32(len(d.values))
+	s.record.events += uint32(len(d.events))
 	s.remember(msg)
 	return msg, more
 }
@@ -110,6 +117,7 @@ func (s *subscription) remember(msg *ua.NotificationMessage) {
 	}
 	if len(s.sent) == s.engine.limits.MaxUnacknowledged {
 		s.sent = slices.Delete(s.sent, 0, 1)
+		s.record.discarded++
 	}
 	s.sent = append(s.sent, msg)
 }

@@ -34,6 +34,7 @@ type parkedPublish struct {
 	ch       secureChannel
 	id       uint32 // of the request, in the channel
 	handle   uint32 // of the request, for the client
+	asked    uint32 // its returnDiagnostics
 	results  []ua.StatusCode
 	deadline time.Duration // by the client's TimeoutHint; 0 is none
 }
@@ -51,7 +52,7 @@ func (p *publisher) publish(ch secureChannel, id uint32, req *ua.PublishRequest)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.engine.schedule.now()
-	park := parkedPublish{ch: ch, id: id, handle: h.RequestHandle}
+	park := parkedPublish{ch: ch, id: id, handle: h.RequestHandle, asked: h.ReturnDiagnostics}
 	switch {
 	case p.closed:
 		p.refuse(park, ua.StatusBadSessionClosed)
@@ -146,8 +147,10 @@ type answer struct {
 func (p *publisher) answer(a *answer, now time.Time) {
 	r := p.unpark()
 	p.engine.counts.answered(servicePublish, ua.StatusOK)
+	p.session.record.answered(servicePublish, ua.StatusOK)
 	a.header = ua.ResponseHeader{Timestamp: now, RequestHandle: r.handle}
 	a.response.ResponseHeader, a.response.Results = &a.header, r.results
+	explain(&a.response, r.asked)
 	// A client that can't be sent to is being disconnected by its channel; the message stays there for Republish.
 	_ = r.ch.SendWithin(r.id, &a.response, p.session.maxResponse)
 }
@@ -166,7 +169,10 @@ func (p *publisher) unpark() parkedPublish {
 
 func (p *publisher) refuse(r parkedPublish, status ua.StatusCode) {
 	p.engine.counts.answered(servicePublish, status)
-	_ = r.ch.Send(r.id, &ua.ServiceFault{ResponseHeader: p.engine.header(r.handle, status)})
+	p.session.record.answered(servicePublish, status)
+	fault := &ua.ServiceFault{ResponseHeader: p.engine.header(r.handle, status)}
+	explain(fault, r.asked)
+	_ = r.ch.Send(r.id, fault)
 }
 
 func (p *publisher) refuseAll(status ua.StatusCode) {
@@ -240,6 +246,7 @@ func (p *publisher) end(s *subscription) {
 	s.ended = true
 	e.schedule.stop(&s.timer)
 	e.registry.remove(s)
+	e.diagnostics.moveInterval(s.interval, 0)
 	p.disown(s)
 	for _, it := range s.items {
 		e.hub.leave(it, true)

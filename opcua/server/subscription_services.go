@@ -38,6 +38,7 @@ func (p *publisher) createSubscription(r *ua.CreateSubscriptionRequest) (ua.Resp
 	p.subs[id] = s
 	p.held.Add(1)
 	e.registry.add(s)
+	e.diagnostics.subscriptions.Add(1)
 	return &ua.CreateSubscriptionResponse{
 		SubscriptionID:            id,
 		RevisedPublishingInterval: milliseconds(s.interval),
@@ -50,7 +51,9 @@ func (p *publisher) createSubscription(r *ua.CreateSubscriptionRequest) (ua.Resp
 func (s *subscription) revise(interval float64, lifetime, keepAlive, perPublish uint32, priority uint8) {
 	e := s.engine
 	l := &e.limits
+	before := s.interval
 	s.interval = reviseInterval(interval, l.MinPublishingInterval, l.MaxPublishingInterval)
+	e.diagnostics.moveInterval(before, s.interval)
 	if keepAlive == 0 {
 		keepAlive = l.DefaultKeepAliveCount
 	}
@@ -75,6 +78,7 @@ func (p *publisher) modifySubscription(r *ua.ModifySubscriptionRequest) (ua.Resp
 		return nil, ua.StatusBadSubscriptionIDInvalid
 	}
 	s.revise(r.RequestedPublishingInterval, r.RequestedLifetimeCount, r.RequestedMaxKeepAliveCount, r.MaxNotificationsPerPublish, r.Priority)
+	s.record.modified++
 	return &ua.ModifySubscriptionResponse{
 		RevisedPublishingInterval: milliseconds(s.interval),
 		RevisedLifetimeCount:      s.lifetime,
@@ -91,6 +95,7 @@ func (p *publisher) setPublishingMode(r *ua.SetPublishingModeRequest) (ua.Respon
 	defer p.mu.Unlock()
 	results := each(r.SubscriptionIDs, p.subs, ua.StatusBadSubscriptionIDInvalid, func(s *subscription) {
 		s.enabled = r.PublishingEnabled
+		s.record.switched(s.enabled)
 		s.alive()
 	})
 	return &ua.SetPublishingModeResponse{Results: results}, ua.StatusOK
@@ -117,10 +122,12 @@ func (p *publisher) republish(r *ua.RepublishRequest) (ua.Response, ua.StatusCod
 		return nil, ua.StatusBadSubscriptionIDInvalid
 	}
 	s.alive()
+	s.record.republishRequests++
 	i := s.find(r.RetransmitSequenceNumber)
 	if i < 0 {
 		return nil, ua.StatusBadMessageNotAvailable
 	}
+	s.record.republished++
 	return &ua.RepublishResponse{NotificationMessage: s.sent[i]}, ua.StatusOK
 }
 

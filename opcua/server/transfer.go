@@ -135,6 +135,7 @@ func (p *publisher) transfer(r *ua.TransferSubscriptionsRequest) (ua.Response, u
 func (p *publisher) take(s *subscription, initialValues bool, result *ua.TransferResult) ua.StatusCode {
 	from := p.lockWith(s)
 	defer p.mu.Unlock()
+	s.record.transferRequests++
 	if from == p {
 		return ua.StatusBadNothingToDo
 	}
@@ -155,6 +156,8 @@ func (p *publisher) take(s *subscription, initialValues bool, result *ua.Transfe
 	s.owner.Store(p)
 	p.subs[s.id] = s
 	p.held.Add(1)
+	s.record.transferred(from.session, p.session)
+	s.followRole()
 	p.engine.registry.taken(s)
 	s.signs = p.signs // Each publisher counts its own.
 	s.alive()

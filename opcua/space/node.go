@@ -33,6 +33,8 @@ type ReadContext struct {
 	// Shared is the same for all values of one request. Value functions keep there what these have to have in common, such as a snapshot of the state that
 	// they show. It is nil where a value is read by itself.
 	Shared *any
+	// Role is that of the user who reads; see Node.Role.
+	Role uint8
 }
 
 // ValueFunc gives the current value of a variable. It is called without any lock held, from many goroutines at once,
@@ -67,7 +69,7 @@ type Node struct {
 	Value           ValueFunc // nil: a Variable's value is null, a VariableType has none
 
 	// Of Variable.
-	AccessLevel             byte    // the user's access level is the same; whether a user may write is for Write to say
+	AccessLevel             byte    // the user's is the same, or none (Role); whether a user may write is for Write to say
 	MinimumSamplingInterval float64 // milliseconds; 0 is "by exception", -1 "unknown"
 	Historizing             bool
 	// Momentary says that a value may run out with nobody there to tell of it, as when the process was stopped for a while: what waits to be published is
@@ -75,8 +77,12 @@ type Node struct {
 	Momentary bool
 	Write     WriteFunc // nil: nobody can
 
-	// Executable is of Method; the user's is the same.
+	// Executable is of Method.
 	Executable bool
+
+	// Role is the least role of who may read a Variable's value or call a Method; 0 is everybody.
+	// To others UserAccessLevel is 0 and UserExecutable false (Part 3 §5.6.2, §5.7).
+	Role uint8
 
 	// DataTypeDefinition is of DataType: *ua.StructureDefinition, *ua.EnumDefinition, or nil if absent. It is a
 	// function because it is rarely asked for, and large. A Source may build it at every call.

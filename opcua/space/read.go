@@ -29,7 +29,7 @@ func (s *Space) read(ctx ReadContext, dst *ua.DataValue, k Key, attr ua.Attribut
 	if attr == ua.AttributeIDValue {
 		status = n.readValue(ctx, dst)
 	} else {
-		status = n.readAttribute(dst, attr)
+		status = n.readAttribute(dst, attr, ctx.Role)
 	}
 	if isBad(status) {
 		return status
@@ -56,6 +56,9 @@ func (n *Node) readValue(ctx ReadContext, dst *ua.DataValue) ua.StatusCode {
 		if n.AccessLevel&AccessCurrentRead == 0 {
 			return ua.StatusBadNotReadable
 		}
+		if ctx.Role < n.Role {
+			return ua.StatusBadUserAccessDenied
+		}
 	case ua.NodeClassVariableType:
 		if n.Value == nil {
 			return ua.StatusBadAttributeIDInvalid
@@ -78,10 +81,18 @@ func (n *Node) readValue(ctx ReadContext, dst *ua.DataValue) ua.StatusCode {
 // value.
 var nullVariant = &ua.Variant{}
 
-func (n *Node) readAttribute(dst *ua.DataValue, attr ua.AttributeID) ua.StatusCode {
+func (n *Node) readAttribute(dst *ua.DataValue, attr ua.AttributeID, role uint8) ua.StatusCode {
 	v, status := n.attribute(attr)
 	if status != ua.StatusOK {
 		return status
+	}
+	if role < n.Role {
+		switch attr {
+		case ua.AttributeIDUserAccessLevel:
+			v = byte(0)
+		case ua.AttributeIDUserExecutable:
+			v = false
+		}
 	}
 	va, err := ua.NewVariant(v)
 	if err != nil {
