@@ -150,7 +150,8 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Certificate: application.certificate, AllowNone: s.OPCUA.AllowNone, AllowAnonymous: s.OPCUA.AllowAnonymous,
 		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates,
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
-		Metrics: m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree,
+		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL},
+		Metrics:      m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree,
 	})
 	if err != nil {
 		return nil, err

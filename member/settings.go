@@ -80,6 +80,8 @@ type opcuaSettings struct {
 	Address        string `koanf:"address"`
 	EndpointURL    string `koanf:"endpointUrl"`
 	ApplicationURI string `koanf:"applicationUri"`
+	// DiscoveryURL is that of a discovery server (LDS) with which this member registers; empty is none.
+	DiscoveryURL string `koanf:"discoveryUrl"`
 	// AllowNone offers an endpoint without security, AllowAnonymous sessions without a user; without it only the servers of the topology get one, by
 	// their certificates, to probe each other. Both default to dev.
 	AllowNone      bool `koanf:"allowNone"`

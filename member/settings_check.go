@@ -125,6 +125,11 @@ func (s *Settings) checkOPCUA(f *findings) {
 	case err != nil || endpoint.Scheme != "opc.tcp" || endpoint.Hostname() == "" || endpoint.Port() == "":
 		f.add("opcua.endpointUrl", "must be opc.tcp://HOST:PORT[/PATH], got %q", s.OPCUA.EndpointURL)
 	}
+	if lds := s.OPCUA.DiscoveryURL; lds != "" {
+		if u, err := url.Parse(lds); err != nil || u.Scheme != "opc.tcp" || u.Hostname() == "" || u.Port() == "" {
+			f.add("opcua.discoveryUrl", "must be opc.tcp://HOST:PORT[/PATH], got %q", lds)
+		}
+	}
 	if uri := s.OPCUA.ApplicationURI; !strings.HasPrefix(uri, "urn:") && !strings.HasPrefix(uri, "opc.tcp://") {
 		f.add("opcua.applicationUri", "must begin with urn: or opc.tcp://, got %q", uri)
 	}

@@ -92,6 +92,7 @@ func TestSettingsErrorsNameTheKey(t *testing.T) {
 		{[]string{"grpc.address=10.0.0.1:99999"}, "grpc.address: must be HOST:PORT with a port from 0 to 65535"},
 		{[]string{"grpc.address=:7101"}, "grpc.advertise: is missing"},
 		{[]string{"http.address=10.0.0.1:7101"}, "http.address: is the same as grpc.address"},
+		{[]string{"opcua.discoveryUrl=lds:4840"}, "opcua.discoveryUrl: must be opc.tcp://HOST:PORT[/PATH]"},
 		{[]string{"opcua.address=:4841"}, "opcua.endpointUrl: is missing"},
 		{[]string{"opcua.endpointUrl=http://10.0.0.1:4841"}, "opcua.endpointUrl: must be opc.tcp://HOST:PORT[/PATH]"},
 		{[]string{"opcua.applicationUri=m1"}, "opcua.applicationUri: must begin with urn: or opc.tcp://"},

@@ -115,6 +115,9 @@ type Config struct {
 	// Tree is behind the folders Origins and Files. Without it there are none.
 	Tree *origins.Tree
 
+	// Registration names a discovery server to register with, or none.
+	Registration Registration
+
 	// Version is shown in BuildInfo.
 	Version string
 	// ShutdownNotice is for how long the end is announced before sessions are closed, 0 to MaxShutdownNotice.
@@ -169,6 +172,8 @@ type Endpoint struct {
 	seen    seen                // of the state; follow's own
 	level   levelWatch
 	door    doorkeeper
+
+	registered atomic.Bool // the discovery server may list this one
 
 	moved   func() // ends the subscription to Redundancy
 	cancel  context.CancelFunc
@@ -248,6 +253,9 @@ func New(cfg Config) (*Endpoint, error) {
 	e.running.Go(func() { e.follow(ctx) })
 	e.running.Go(func() { e.followPartitions(ctx, events) })
 	e.running.Go(func() { e.followDevices(ctx) })
+	if cfg.Registration.DiscoveryURL != "" {
+		e.running.Go(func() { e.keepRegistered(ctx) })
+	}
 	if cfg.Tree != nil {
 		e.lookAtOrigins() // For the first client.
 		e.running.Go(func() { e.followOrigins(ctx) })
@@ -307,6 +315,7 @@ func (e *Endpoint) Shutdown(ctx context.Context) error {
 	e.moved()
 	e.cancel()
 	e.running.Wait()
+	e.withdraw(ctx)
 	return e.server.Shutdown(ctx)
 }
 
