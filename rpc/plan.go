@@ -60,7 +60,7 @@ func planRollouts(state *fsm.State, publish *logv1.PublishTopology) ([]*quoratev
 	for _, set := range outcome.GetGenerationPublished().GetTopology().GetSets() {
 		p := &plan{
 			rehearsal: rehearsal{state: state.Snapshot()}, set: set.GetId(), clients: clientsOf(before, set.GetId()),
-			rollout: &quoratev1.PlannedRollout{Set: set.GetId(), Policies: set.GetPolicies()},
+			rollout: &quoratev1.PlannedRollout{Set: set.GetId(), Policies: set.GetPolicies(), Notes: notesOn(set)},
 		}
 		if err := p.walk(); err != nil {
 			return nil, err
@@ -68,6 +68,21 @@ func planRollouts(state *fsm.State, publish *logv1.PublishTopology) ([]*quoratev
 		planned = append(planned, p.rollout)
 	}
 	return planned, nil
+}
+
+// notesOn says where a set is not what clients expect by the standard, in which all working servers
+// of a HOT set are Healthy (OPC 10000-4 §6.6.2.4.2).
+func notesOn(set *quoratev1.RedundantSet) []string {
+	if set.GetMode() != "HOT" {
+		return nil
+	}
+	for _, server := range set.GetServers() {
+		if level := plannedLevel(set, server, redundancy.Inputs{Generation: 1}).GetLevel(); level < redundancy.Healthy {
+			return []string{fmt.Sprintf("in mode HOT the standard has a working Backup Healthy (%d or more), and here it shows %d, "+
+				"which clients take for Degraded; the policy hotBackupsHealthy makes it Healthy", redundancy.Healthy, level)}
+		}
+	}
+	return nil
 }
 
 // rehearsal is a copy of the state on which it is tried out what will happen.

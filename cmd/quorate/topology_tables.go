@@ -60,6 +60,9 @@ func printChanges(p *printer, changes []*quoratev1.TopologyChange) {
 // printPlannedRollout shows the moments of a roll-out: what each server would advertise, and on which server clients of each kind would be.
 func printPlannedRollout(p *printer, rollout *quoratev1.PlannedRollout) {
 	p.line("set %s: %s", rollout.GetSet(), describePolicies(rollout.GetPolicies()))
+	for _, note := range rollout.GetNotes() {
+		p.line("note: %s", note)
+	}
 	headings := []string{"STEP"}
 	var rows [][]cell
 	for i, step := range rollout.GetSteps() {

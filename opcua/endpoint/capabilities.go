@@ -15,6 +15,7 @@ import (
 // unsupported is what the standard's Server object has room for and this server doesn't have: a client that finds a node
 // may rely on it.
 var unsupported = keys(
+	id.Server_ServerRedundancy_CurrentServerID, // Only TransparentRedundancyType has it.
 	id.Server_URIsVersion, id.Server_LocalTime, id.Server_SetSubscriptionDurable,
 	id.Server_ServerRedundancy_ServerNetworkGroups, id.ServerConfiguration, id.PublishSubscribe,
 	id.Dictionaries, id.Resources, id.Server_ServerCapabilities_RoleSet, id.HistoryServerCapabilities,

@@ -53,11 +53,11 @@ func TestStandardNodesOfAPrimary(t *testing.T) {
 	}}
 	f.move(healthyPrimary)
 	e, cfg := serve(t, listen(t), "m1", g, f)
-	expectValues(t, cfg, []any{byte(255), []string{"urn:demo:m1", "urn:demo:m2"}, []string{"urn:demo:m1", "urn:demo:m2"}, int32(ua.RedundancySupportWarm), "m1", int32(0), nil, uint32(0)},
+	expectValues(t, cfg, []any{byte(255), []string{"urn:demo:m1", "urn:demo:m2"}, []string{"urn:demo:m1", "urn:demo:m2"}, int32(ua.RedundancySupportWarm), "BadNodeIdUnknown", int32(0), nil, uint32(0)},
 		"ServiceLevel", "i=2254", "ServerUriArray", "RedundancySupport", "CurrentServerId", "State", "EstimatedReturnTime", "SecondsTillShutdown")
 	expectValues(t, cfg, []any{[]any{
-		&ua.RedundantServerDataType{ServerID: "m1", ServiceLevel: 255, ServerState: ua.ServerStateRunning},
-		&ua.RedundantServerDataType{ServerID: "m2", ServiceLevel: 100, ServerState: ua.ServerStateRunning},
+		&ua.RedundantServerDataType{ServerID: "urn:demo:m1", ServiceLevel: 255, ServerState: ua.ServerStateRunning},
+		&ua.RedundantServerDataType{ServerID: "urn:demo:m2", ServiceLevel: 100, ServerState: ua.ServerStateRunning},
 	}, []string{"http://opcfoundation.org/UA/", "urn:demo:m1", "urn:quorate:state"}}, "RedundantServerArray", "NamespaceArray")
 
 	v := values(t, cfg, "ServerStatus", "CurrentTime", "StartTime", "i=2264")
@@ -74,8 +74,8 @@ func TestStandardNodesOfAPrimary(t *testing.T) {
 	f.peers["m2"] = redundancy.PeerView{Server: "m2", Known: true, Sample: redundancy.Sample{ServiceLevel: 100}}
 	f.mu.Unlock()
 	expectValues(t, cfg, []any{[]any{
-		&ua.RedundantServerDataType{ServerID: "m1", ServiceLevel: 255, ServerState: ua.ServerStateRunning},
-		&ua.RedundantServerDataType{ServerID: "m2", ServiceLevel: 1, ServerState: ua.ServerStateUnknown},
+		&ua.RedundantServerDataType{ServerID: "urn:demo:m1", ServiceLevel: 255, ServerState: ua.ServerStateRunning},
+		&ua.RedundantServerDataType{ServerID: "urn:demo:m2", ServiceLevel: 1, ServerState: ua.ServerStateUnknown},
 	}}, "RedundantServerArray")
 
 	n, ok := e.space.Node(standard(id.Server_ServerRedundancy))

@@ -125,7 +125,7 @@ func (e *Endpoint) levelMoved() {
 	w := &e.level
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	now, before := e.cfg.Redundancy.Level(), w.last
+	now, before := e.ownLevel(), w.last
 	if now.Value == before.Value {
 		return
 	}

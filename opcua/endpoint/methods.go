@@ -29,14 +29,14 @@ func (e *Endpoint) methods() map[space.Key]server.Method {
 }
 
 // requestServerStateChange is the method of Part 5 §9.4, for administrators only. Suspended declares this server to be in
-// maintenance and Running withdraws that; no other state can be asked for, and neither can a restart.
+// maintenance and Running withdraws that; no other state can be asked for, and neither can a restart. So
+// secondsTillShutdown, which counts only with a shutdown or a restart, is ignored.
 func (e *Endpoint) requestServerStateChange(ctx context.Context, caller server.Identity, args []*ua.Variant) ([]*ua.Variant, ua.StatusCode) {
 	if caller.Role < server.RoleAdministrator {
 		return nil, ua.StatusBadUserAccessDenied
 	}
 	wanted, _ := args[0].Value().(int32)
 	estimated, _ := args[1].Value().(time.Time)
-	seconds, _ := args[2].Value().(uint32)
 	reason, _ := args[3].Value().(*ua.LocalizedText)
 	restart, _ := args[4].Value().(bool)
 	request := &quoratev1.SetMaintenanceRequest{RequestId: "opcua-" + rand.Text(), Server: e.cfg.Member}
@@ -53,7 +53,7 @@ func (e *Endpoint) requestServerStateChange(ctx context.Context, caller server.I
 	default:
 		return nil, ua.StatusBadInvalidState
 	}
-	if restart || seconds != 0 {
+	if restart {
 		return nil, ua.StatusBadInvalidArgument // Nothing is shut down.
 	}
 	return nil, statusOf(e.cfg.SetMaintenance(ctx, caller, request))

@@ -45,6 +45,11 @@ func TestRequestServerStateChange(t *testing.T) {
 	if got.GetRequestId() == first {
 		t.Error("two requests have one id")
 	}
+	for _, state := range []ua.ServerState{ua.ServerStateSuspended, ua.ServerStateRunning} {
+		if s := call(ada, state, 5, false); s != ua.StatusOK || got == nil || got.GetActive() != (state == ua.ServerStateSuspended) {
+			t.Errorf("%v with secondsTillShutdown: %v, %v", state, s, got)
+		}
+	}
 	for name, c := range map[string]struct {
 		who     server.Identity
 		state   ua.ServerState
@@ -52,12 +57,11 @@ func TestRequestServerStateChange(t *testing.T) {
 		restart bool
 		want    ua.StatusCode
 	}{
-		"nobody":           {server.Identity{}, ua.ServerStateSuspended, 0, false, ua.StatusBadUserAccessDenied},
-		"operator":         {server.Identity{Name: "bob", Role: server.RoleOperator}, ua.ServerStateSuspended, 0, false, ua.StatusBadUserAccessDenied},
-		"shutdown":         {ada, ua.ServerStateShutdown, 0, false, ua.StatusBadInvalidState},
-		"unknown state":    {ada, 99, 0, false, ua.StatusBadInvalidState},
-		"restart":          {ada, ua.ServerStateSuspended, 0, true, ua.StatusBadInvalidArgument},
-		"seconds till end": {ada, ua.ServerStateSuspended, 5, false, ua.StatusBadInvalidArgument},
+		"nobody":        {server.Identity{}, ua.ServerStateSuspended, 0, false, ua.StatusBadUserAccessDenied},
+		"operator":      {server.Identity{Name: "bob", Role: server.RoleOperator}, ua.ServerStateSuspended, 0, false, ua.StatusBadUserAccessDenied},
+		"shutdown":      {ada, ua.ServerStateShutdown, 0, false, ua.StatusBadInvalidState},
+		"unknown state": {ada, 99, 0, false, ua.StatusBadInvalidState},
+		"restart":       {ada, ua.ServerStateSuspended, 0, true, ua.StatusBadInvalidArgument},
 	} {
 		if s := call(c.who, c.state, c.seconds, c.restart); s != c.want || got != nil {
 			t.Errorf("%s: %v, %v", name, s, got)

@@ -160,7 +160,7 @@ func TestMembersProbeEachOther(t *testing.T) {
 		Generation: 1, Digest: g.Local().State.CurrentGeneration().GetDigest(), Role: redundancy.Backup,
 	})
 	expectValues(t, m1.client, []any{[]any{
-		&ua.RedundantServerDataType{ServerID: "m1", ServiceLevel: 255}, &ua.RedundantServerDataType{ServerID: "m2", ServiceLevel: 100},
+		&ua.RedundantServerDataType{ServerID: "urn:demo:m1", ServiceLevel: 255}, &ua.RedundantServerDataType{ServerID: "urn:demo:m2", ServiceLevel: 100},
 	}}, "RedundantServerArray")
 
 	// A third-party client sees both sides of a swap, with no restart.

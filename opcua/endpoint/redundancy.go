@@ -1,6 +1,7 @@
 package endpoint
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -17,22 +18,42 @@ const (
 	redundancySupport    = id.Server_ServerRedundancy_RedundancySupport
 	redundantServerArray = id.Server_ServerRedundancy_RedundantServerArray
 	serverURIArray       = id.Server_ServerRedundancy_ServerURIArray
-	currentServerID      = id.Server_ServerRedundancy_CurrentServerID
 )
 
 // redundancyNodes are the nodes that say who else serves, and how fit this server is (Part 5 §6.3.7 to §6.3.10).
 func (e *Endpoint) redundancyNodes(b *builder) {
 	b.override(id.Server_ServiceLevel, e.serviceLevel, momentary)
 	b.override(id.Server_ServerArray, e.serverArray)
-	b.override(id.Server_ServerRedundancy, nil, func(n *space.Node) { n.TypeDefinition = standard(id.NonTransparentRedundancyType) })
 	b.override(redundancySupport, e.redundancySupport)
 	b.override(redundantServerArray, e.redundantServerArray, array, momentary)
 	b.override(serverURIArray, e.serverURIArray, array)
-	b.override(currentServerID, e.currentServerID)
-	// These hang nowhere in the standard's file, because only redundant servers have them.
-	for _, property := range []uint32{redundantServerArray, serverURIArray, currentServerID} {
-		b.edit.Link(standard(id.Server_ServerRedundancy), space.HasProperty, standard(property))
+	// It hangs nowhere in the standard's file, because it is optional.
+	b.edit.Link(standard(id.Server_ServerRedundancy), space.HasProperty, standard(redundantServerArray))
+}
+
+// followSupport gives ServerRedundancy the type that goes with RedundancySupport: None is not among
+// the values of NonTransparentRedundancyType (Part 5 §6.3.9). ServerUriArray is a property of that
+// type alone. It stays readable by its NodeId, so that who monitors it sees this server join a set.
+func (e *Endpoint) followSupport() error {
+	object, wanted := standard(id.Server_ServerRedundancy), standard(id.ServerRedundancyType)
+	link := (*space.Edit).Unlink
+	if set, _, _ := e.cfg.Group.Local().State.Server(e.cfg.Member); support(set) != ua.RedundancySupportNone {
+		wanted, link = standard(id.NonTransparentRedundancyType), (*space.Edit).Link
 	}
+	n, ok := e.space.Node(object)
+	if !ok {
+		return fmt.Errorf("namespace 0 has no node %s", object)
+	}
+	if n.TypeDefinition == wanted {
+		return nil
+	}
+	changed := *n
+	changed.TypeDefinition = wanted
+	return e.table.Edit(func(edit *space.Edit) error {
+		edit.Put(&changed)
+		link(edit, object, space.HasProperty, standard(serverURIArray))
+		return nil
+	})
 }
 
 // momentary is a value that depends on the serving lease: a process that was stopped must not go on with one of before.
@@ -59,8 +80,19 @@ var levels = func() (v [256]*ua.Variant) {
 	return v
 }()
 
+// ownLevel is the level that clients see. A server that has announced its end has no data for them,
+// so that they move while they are still connected (Part 4 §6.6.2.4.2).
+func (e *Endpoint) ownLevel() redundancy.Level {
+	level := e.cfg.Redundancy.Level()
+	if e.ending.Load() != nil && level.Band != redundancy.Maintenance {
+		level.Value, level.Band = redundancy.NoData.Value(level.Role), redundancy.NoData
+		level.Reasons = append([]string{"stopping: the member was told to stop"}, level.Reasons...)
+	}
+	return level
+}
+
 func (e *Endpoint) serviceLevel(ctx space.ReadContext) *ua.DataValue {
-	return &ua.DataValue{Value: levels[e.cfg.Redundancy.Level().Value], SourceTimestamp: ctx.Now}
+	return &ua.DataValue{Value: levels[e.ownLevel().Value], SourceTimestamp: ctx.Now}
 }
 
 // set returns this member's set, and its servers in the order that all arrays have: self first, then the others by
@@ -123,19 +155,16 @@ func (e *Endpoint) redundancySupport(ctx space.ReadContext) *ua.DataValue {
 	return good(ctx, int32(support(set)))
 }
 
-func (e *Endpoint) currentServerID(ctx space.ReadContext) *ua.DataValue {
-	return good(ctx, e.cfg.Member)
-}
-
 // redundantServerArray has this server's own level and state, and of the others what the probes saw last. A server that can't be
-// reached is in an unknown state, without data: its last level would draw clients to it.
+// reached is in an unknown state, without data: its last level would draw clients to it. The
+// serverId is the ApplicationUri, by which clients match an entry with ServerUriArray.
 func (e *Endpoint) redundantServerArray(ctx space.ReadContext) *ua.DataValue {
 	list := []*ua.ExtensionObject{}
 	_, servers := e.set()
 	for _, s := range servers {
-		d := &ua.RedundantServerDataType{ServerID: s.GetMember(), ServiceLevel: redundancy.NoData.Value(s.GetRole()), ServerState: ua.ServerStateUnknown}
+		d := &ua.RedundantServerDataType{ServerID: s.GetApplicationUri(), ServiceLevel: redundancy.NoData.Value(s.GetRole()), ServerState: ua.ServerStateUnknown}
 		if s.GetMember() == e.cfg.Member {
-			d.ServiceLevel, d.ServerState = e.cfg.Redundancy.Level().Value, e.state()
+			d.ServiceLevel, d.ServerState = e.ownLevel().Value, e.state()
 		} else if peer, ok := e.cfg.Redundancy.Peer(s.GetMember()); ok && peer.Known && peer.Reachable {
 			d.ServiceLevel, d.ServerState = peer.ServiceLevel, peer.State
 		}

@@ -69,6 +69,9 @@ func serverVariableKey(server, name string) space.Key {
 
 // followTopology makes the servers' nodes those of the current topology, and collects the keys that are pushed.
 func (e *Endpoint) followTopology() error {
+	if err := e.followSupport(); err != nil {
+		return err
+	}
 	wanted := map[string]struct{}{}
 	for _, set := range e.cfg.Group.Local().State.CurrentGeneration().GetTopology().GetSets() {
 		for _, s := range set.GetServers() {
@@ -186,7 +189,7 @@ func (e *Endpoint) revision(ctx space.ReadContext, state *fsm.State, _ string) *
 // unreachable; of a server of another set nothing is known here.
 func (e *Endpoint) serverBand(ctx space.ReadContext, state *fsm.State, server string) *ua.DataValue {
 	if server == e.cfg.Member {
-		return good(ctx, e.cfg.Redundancy.Level().Band.String())
+		return good(ctx, e.ownLevel().Band.String())
 	}
 	peer, ok := e.cfg.Redundancy.Peer(server)
 	if !ok || !peer.Known {
@@ -208,5 +211,5 @@ func (e *Endpoint) serverReasons(ctx space.ReadContext, _ *fsm.State, server str
 	if server != e.cfg.Member {
 		return bad(ctx, ua.StatusBadNoCommunication)
 	}
-	return good(ctx, append([]string{}, e.cfg.Redundancy.Level().Reasons...))
+	return good(ctx, append([]string{}, e.ownLevel().Reasons...))
 }

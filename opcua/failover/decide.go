@@ -94,10 +94,11 @@ const (
 type Server struct {
 	// URI is its ApplicationUri, empty where no server told.
 	URI string
-	// URL is where it is reached.
+	// URL is where it is reached: of several, the one that led to it last.
 	URL   string
 	State State
-	// Level is its ServiceLevel, while State is Reachable or Away.
+	// Level is its ServiceLevel, while State is Reachable or Away; at most 1 while its
+	// ServerStatus.State is not Running.
 	Level byte
 	// Active says that it is the server in use.
 	Active bool

@@ -2,7 +2,8 @@
 // redundancy (OPC 10000-4 §6.6.2.4.5). It works with any server that follows the standard, and knows nothing of Quorate.
 //
 // A [Client] is made by [New] from a [Config] with the URL of any one server of the set, and works while [Client.Run] runs. From
-// that server it learns the others (ServerUriArray and FindServers), watches ServiceLevel, and hands the values of the configured
+// that server it learns the others (ServerUriArray and FindServers), watches ServiceLevel and ServerStatus.State,
+// and hands the values of the configured
 // nodes on from one server at a time. Each move to another server is a [CutOver], reported with its duration and the samples lost.
 //
 // When to move is one pure function (decide.go): never from a Healthy server, from a Degraded one only to a known Healthy
@@ -35,6 +36,8 @@ const (
 	MaxNodes = 1000
 	// MaxServers is the most servers of a set that are looked at; what a server lists beyond is ignored.
 	MaxServers = 16
+	// MaxURLs is the most discovery URLs of one server that are tried.
+	MaxURLs = 8
 	// MaxInterval is the longest PublishingInterval and SamplingInterval. With MaxKeepAlive it keeps a session that says
 	// nothing but Publish well within its time-out.
 	MaxInterval = 10 * time.Second

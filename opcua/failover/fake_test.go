@@ -44,6 +44,8 @@ type fake struct {
 	announced string                       // its URL as others tell it, where that is not url
 	nonsense  func(ua.Request) ua.Response // may answer instead
 	meant     string                       // the ApplicationUri that the last session was meant for
+	state     ua.ServerState
+	before    []string // URLs that others tell before its own
 	nextSub   uint32
 	conns     []*fakeConn
 	published map[uint32]*ua.NotificationMessage // for Republish
@@ -236,6 +238,8 @@ func (f *fake) value(n *ua.NodeID) *ua.DataValue {
 			break
 		}
 		return good(f.level)
+	case id.Server_ServerStatus_State:
+		return good(int32(f.state))
 	case id.Server_EstimatedReturnTime:
 		if f.returns.IsZero() {
 			return &ua.DataValue{Value: ua.MustVariant(nil)}
@@ -297,7 +301,7 @@ func (c *fakeConn) Send(ctx context.Context, request ua.Request) (ua.Response, e
 				if s.announced != "" {
 					at = s.announced
 				}
-				response.Servers = append(response.Servers, &ua.ApplicationDescription{ApplicationURI: s.uri, DiscoveryURLs: []string{"https://x", at}})
+				response.Servers = append(response.Servers, &ua.ApplicationDescription{ApplicationURI: s.uri, DiscoveryURLs: slices.Concat([]string{"https://x"}, s.before, []string{at})})
 			}
 		}
 		return response, nil

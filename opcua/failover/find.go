@@ -73,6 +73,7 @@ func readValues(ctx context.Context, c conn, nodes ...*ua.NodeID) ([]*ua.DataVal
 // What a server says of itself (OPC 10000-5 §6.3).
 var (
 	serviceLevel        = ua.NewNumericNodeID(0, id.Server_ServiceLevel)
+	serverState         = ua.NewNumericNodeID(0, id.Server_ServerStatus_State)
 	estimatedReturnTime = ua.NewNumericNodeID(0, id.Server_EstimatedReturnTime)
 	serverArray         = ua.NewNumericNodeID(0, id.Server_ServerArray)
 	redundancySupport   = ua.NewNumericNodeID(0, id.Server_ServerRedundancy_RedundancySupport)
@@ -80,11 +81,35 @@ var (
 )
 
 // target is a server to connect to.
-type target struct{ uri, url string }
+type target struct {
+	uri  string
+	urls []string // at least one; any may lead to it
+}
+
+// fitness is what a server says of whether it can be used.
+type fitness struct {
+	serviceLevel byte
+	halted       bool // its ServerStatus.State is not Running
+}
+
+// level is the ServiceLevel that counts. A server that is shutting down, or does not run for another
+// reason, has no data, whatever level it still shows.
+func (f fitness) level() byte {
+	if f.halted {
+		return min(f.serviceLevel, noData)
+	}
+	return f.serviceLevel
+}
+
+// halted is false for a server that doesn't tell its state.
+func halted(state *ua.DataValue) bool {
+	v, ok := valueOf(state).(int32)
+	return ok && ua.ServerState(v) != ua.ServerStateRunning
+}
 
 // facts are what a server says of itself and of its set.
 type facts struct {
-	level   byte
+	fitness
 	returns time.Time // zero where it doesn't say
 	mode    Mode
 	self    string   // its ApplicationUri, empty where it doesn't say
@@ -93,11 +118,11 @@ type facts struct {
 
 // ask asks a server for its facts. One that is not redundant is a set of one, without an error.
 func ask(ctx context.Context, c conn, own string) (facts, error) {
-	values, err := readValues(ctx, c, serviceLevel, estimatedReturnTime, redundancySupport, serverArray, serverURIArray)
+	values, err := readValues(ctx, c, serviceLevel, estimatedReturnTime, redundancySupport, serverArray, serverURIArray, serverState)
 	if err != nil {
 		return facts{}, err
 	}
-	f := facts{level: levelOf(values[0]), returns: timeOf(values[1])}
+	f := facts{fitness: fitness{levelOf(values[0]), halted(values[5])}, returns: timeOf(values[1])}
 	if v, ok := valueOf(values[2]).(int32); ok {
 		f.mode = modeOf(v)
 	} else {
@@ -107,7 +132,7 @@ func ask(ctx context.Context, c conn, own string) (facts, error) {
 	if names, ok := valueOf(values[3]).([]string); ok && len(names) > 0 {
 		f.self = names[0] // Part 5 §6.3.1: the first is the server itself.
 	}
-	f.set = []target{{f.self, own}}
+	f.set = []target{{f.self, []string{own}}}
 	others := slices.DeleteFunc(slices.Clone(uris), func(uri string) bool { return uri == f.self || uri == "" })
 	if len(others) == 0 {
 		return f, nil
@@ -124,7 +149,8 @@ func ask(ctx context.Context, c conn, own string) (facts, error) {
 	for _, uri := range others {
 		for _, d := range found.Servers {
 			if d != nil && d.ApplicationURI == uri {
-				if at := discoveryURL(d); at != "" && !slices.Contains(f.set, target{uri, at}) {
+				listed := slices.ContainsFunc(f.set, func(t target) bool { return t.uri == uri })
+				if at := discoveryURLs(d); len(at) > 0 && !listed {
 					f.set = append(f.set, target{uri, at})
 				}
 				break
@@ -134,14 +160,17 @@ func ask(ctx context.Context, c conn, own string) (facts, error) {
 	return f, nil
 }
 
-// discoveryURL returns the first URL of a server that can be used.
-func discoveryURL(d *ua.ApplicationDescription) string {
+// discoveryURLs returns the URLs of a server that can be used, MaxURLs at most. A server in several
+// networks has one for each, and a client reaches only some.
+func discoveryURLs(d *ua.ApplicationDescription) (urls []string) {
 	for _, s := range d.DiscoveryURLs {
-		if u, err := url.Parse(s); err == nil && u.Scheme == "opc.tcp" && u.Host != "" {
-			return s
+		if u, err := url.Parse(s); err == nil && u.Scheme == "opc.tcp" && u.Host != "" && !slices.Contains(urls, s) {
+			if urls = append(urls, s); len(urls) == MaxURLs {
+				break
+			}
 		}
 	}
-	return ""
+	return urls
 }
 
 // valueOf is nil unless the value is Good.

@@ -57,6 +57,7 @@ type link struct {
 	// conn is the session while there is one, for reads.
 	conn atomic.Pointer[conn]
 
+	at     int  // of its own goroutine: which of the target's URLs is in use, or is tried next
 	wished role // of the goroutine that decides: what it wished for last
 }
 
@@ -109,32 +110,60 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-// once works with one connection until it fails. want is the role that was wished for last, by this connection or one before.
-func (l *link) once(ctx context.Context, want *role) error {
-	opening, cancel := context.WithTimeout(ctx, openTimeout)
+// connect tries each URL of the server, first the one that led to it last.
+func (l *link) connect(ctx context.Context) (conn, facts, error) {
+	var failures error
+	for range l.target.urls {
+		c, f, err := l.connectTo(ctx, l.target.urls[l.at])
+		if err == nil || ctx.Err() != nil {
+			return c, f, err
+		}
+		if failures != nil {
+			err = fmt.Errorf("%w; %w", failures, err)
+		}
+		failures, l.at = err, (l.at+1)%len(l.target.urls)
+	}
+	return nil, facts{}, failures
+}
+
+// connectTo opens a session at a URL, and asks for the facts.
+func (l *link) connectTo(ctx context.Context, url string) (conn, facts, error) {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	options := l.client.cfg.Session
 	options.ApplicationURI = cmp.Or(l.target.uri, options.ApplicationURI)
-	c, err := l.client.dial(opening, l.target.url, options)
+	c, err := l.client.dial(ctx, url, options)
+	if err != nil {
+		return nil, facts{}, err
+	}
+	f, err := ask(ctx, c, url)
+	if err == nil && l.target.uri != "" && f.self != "" && f.self != l.target.uri {
+		err = fmt.Errorf("the server at %s is %s, not %s", url, f.self, l.target.uri)
+	}
+	if err != nil {
+		c.Close()
+		return nil, facts{}, err
+	}
+	return c, f, nil
+}
+
+// once works with one connection until it fails. want is the role that was wished for last, by this connection or one before.
+func (l *link) once(ctx context.Context, want *role) error {
+	c, f, err := l.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	f, err := ask(opening, c, l.target.url)
-	if err != nil {
-		return err
-	}
-	if l.target.uri != "" && f.self != "" && f.self != l.target.uri {
-		return fmt.Errorf("the server at %s is %s, not %s", l.target.url, f.self, l.target.uri)
-	}
-	if f.level == maintenance {
+	if f.level() == maintenance {
 		// Nothing is made at a server in maintenance. This link is ended by who is told, or left to wait.
 		if l.report(ctx, event{up: &f}) {
 			<-ctx.Done()
 		}
 		return ctx.Err()
 	}
-	s := &subscription{link: l, conn: c, url: l.target.url}
+	opening, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	s := &subscription{link: l, conn: c, url: l.target.urls[l.at], fitness: f.fitness}
 	if err := s.create(opening); err != nil {
 		return err
 	}
@@ -195,25 +224,25 @@ func (l *link) handle(ctx context.Context, s *subscription, m message) error {
 		l.report(ctx, event{lost: m.lost})
 	}
 	var values []itemValue
+	told := false
 	for _, n := range m.items {
 		switch n.ClientHandle {
 		case levelHandle:
-			now := level{value: levelOf(n.Value)}
-			if now.value == maintenance {
-				now.returns = s.returns(ctx)
-			}
-			l.report(ctx, event{level: &now})
+			s.fitness.serviceLevel, told = levelOf(n.Value), true
+		case stateHandle:
+			s.fitness.halted, told = halted(n.Value), true
 		case setHandle, supportHandle:
 			if first := !s.told[n.ClientHandle-setHandle]; first {
 				s.told[n.ClientHandle-setHandle] = true // The first value is the one that ask has read.
 				continue
 			}
 			within, cancel := context.WithTimeout(ctx, openTimeout)
-			f, err := ask(within, s.conn, l.target.url)
+			f, err := ask(within, s.conn, s.url)
 			cancel()
 			if err != nil {
 				return err
 			}
+			s.fitness = f.fitness
 			l.report(ctx, event{up: &f})
 		default:
 			if node := int(n.ClientHandle) - nodeHandle; node >= 0 && node < len(l.client.cfg.Nodes) {
@@ -222,6 +251,13 @@ func (l *link) handle(ctx context.Context, s *subscription, m message) error {
 			}
 			return errors.New("the server notifies of what was not asked for")
 		}
+	}
+	if told { // Once for both, which often change together.
+		now := level{value: s.fitness.level()}
+		if now.value == maintenance {
+			now.returns = s.returns(ctx)
+		}
+		l.report(ctx, event{level: &now})
 	}
 	if len(values) > 0 {
 		l.report(ctx, event{values: values})

@@ -11,6 +11,7 @@ import (
 // server is a server of the set, as the run has it.
 type server struct {
 	Server
+	urls  []string // that are tried; URL is the one that led to it last
 	link  *link
 	role  role      // that its link said it is in
 	since time.Time // monotonic: when it said that it is Away
@@ -42,7 +43,7 @@ type run struct {
 
 func newRun(ctx context.Context, c *Client) *run {
 	r := &run{Client: c, ctx: ctx, events: make(chan event, eventQueue), mode: c.cfg.Mode, flow: newFlow(len(c.cfg.Nodes))}
-	r.servers = []*server{{Server: Server{URL: c.cfg.URL}}}
+	r.servers = []*server{{Server: Server{URL: c.cfg.URL}, urls: []string{c.cfg.URL}}}
 	now := time.Now()
 	r.idle, r.wanting = now, now
 	r.begin(Started, now)
@@ -98,14 +99,14 @@ func (r *run) note(e event) error {
 			r.reached = true
 			r.first, r.wanting = e.up.self, time.Now()
 		}
-		s.State, s.Problem = Reachable, ""
+		s.State, s.Problem, s.URL = Reachable, "", e.up.set[0].urls[0]
 		if s.URI == "" {
 			s.URI = e.up.self
 		}
 		if r.active == nil || r.active == s {
 			r.adopt(e.up, s)
 		}
-		r.levelIs(s, level{e.up.level, e.up.returns})
+		r.levelIs(s, level{e.up.level(), e.up.returns})
 	case e.level != nil:
 		r.levelIs(s, *e.level)
 	case e.ready != off:
@@ -164,14 +165,16 @@ func (r *run) adopt(f *facts, by *server) {
 	var list []*server
 	for i, t := range f.set {
 		if t.uri == r.first && r.first != "" {
-			t.url = r.cfg.URL
+			t.urls = []string{r.cfg.URL}
 		}
-		known := slices.IndexFunc(r.servers, func(s *server) bool { return i == 0 && s == by || i > 0 && s.URI == t.uri && s.URL == t.url })
+		known := slices.IndexFunc(r.servers, func(s *server) bool {
+			return i == 0 && s == by || i > 0 && s.URI == t.uri && slices.Equal(s.urls, t.urls)
+		})
 		if known >= 0 {
 			list = append(list, r.servers[known])
 			continue
 		}
-		list = append(list, &server{Server: Server{URI: t.uri, URL: t.url}})
+		list = append(list, &server{Server: Server{URI: t.uri, URL: t.urls[0]}, urls: t.urls})
 	}
 	for _, s := range r.servers {
 		if !slices.Contains(list, s) {
@@ -274,7 +277,8 @@ func (r *run) assign(s *server, want role) {
 			return // It is left and in maintenance: it has ended by itself.
 		}
 		ctx, cancel := context.WithCancel(r.ctx)
-		l := &link{client: r.Client, target: target{s.URI, s.URL}, events: r.events, cancel: cancel, roles: make(chan role, 1), wished: off}
+		l := &link{client: r.Client, target: target{s.URI, s.urls}, events: r.events, cancel: cancel, roles: make(chan role, 1), wished: off}
+		l.at = max(slices.Index(s.urls, s.URL), 0)
 		s.link = l
 		l.wish(want)
 		r.links.Go(func() { l.run(ctx) })

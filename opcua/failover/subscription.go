@@ -15,7 +15,8 @@ const (
 	levelHandle   = 0
 	setHandle     = 1
 	supportHandle = 2
-	nodeHandle    = 3
+	stateHandle   = 3
+	nodeHandle    = 4
 )
 
 const (
@@ -37,10 +38,11 @@ type subscription struct {
 	id    uint32
 	quiet time.Duration // after it the server is taken for dead
 
-	role  role
-	items []uint32    // ids of the monitored nodes, once they were made
-	bad   []itemValue // nodes that can't be monitored
-	told  [2]bool     // whether setHandle and supportHandle had their first value
+	fitness fitness // as it was last told
+	role    role
+	items   []uint32    // ids of the monitored nodes, once they were made
+	bad     []itemValue // nodes that can't be monitored
+	told    [2]bool     // whether setHandle and supportHandle had their first value
 
 	next uint32 // the sequence number that is expected; publish's own
 }
@@ -65,7 +67,7 @@ func (s *subscription) create(ctx context.Context) error {
 		quiet = milliseconds(publishTimeout) // Nonsense; the request's own time-out still counts.
 	}
 	s.quiet = time.Duration(quiet*float64(time.Millisecond)) + silence
-	results, err := s.monitor(ctx, ua.MonitoringModeReporting, levelHandle, serviceLevel, serverURIArray, redundancySupport)
+	results, err := s.monitor(ctx, ua.MonitoringModeReporting, levelHandle, serviceLevel, serverURIArray, redundancySupport, serverState)
 	if err != nil {
 		return err
 	}

@@ -878,8 +878,10 @@ type PlannedRollout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Set   string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
 	// The policies that the draft gives the set, defaults written out.
-	Policies      *RedundancyPolicies `protobuf:"bytes,2,opt,name=policies,proto3" json:"policies,omitempty"`
-	Steps         []*PlannedStep      `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	Policies *RedundancyPolicies `protobuf:"bytes,2,opt,name=policies,proto3" json:"policies,omitempty"`
+	Steps    []*PlannedStep      `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// What clients may not expect of the set as it is drafted, in words for people.
+	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -931,6 +933,13 @@ func (x *PlannedRollout) GetPolicies() *RedundancyPolicies {
 func (x *PlannedRollout) GetSteps() []*PlannedStep {
 	if x != nil {
 		return x.Steps
+	}
+	return nil
+}
+
+func (x *PlannedRollout) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -1689,11 +1698,12 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x124\n" +
 	"\achanges\x18\x04 \x03(\v2\x1a.quorate.v1.TopologyChangeR\achanges\x120\n" +
 	"\x06levels\x18\x05 \x03(\v2\x18.quorate.v1.PlannedLevelR\x06levels\x126\n" +
-	"\brollouts\x18\x06 \x03(\v2\x1a.quorate.v1.PlannedRolloutR\brollouts\"\x8d\x01\n" +
+	"\brollouts\x18\x06 \x03(\v2\x1a.quorate.v1.PlannedRolloutR\brollouts\"\xa3\x01\n" +
 	"\x0ePlannedRollout\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12:\n" +
 	"\bpolicies\x18\x02 \x01(\v2\x1e.quorate.v1.RedundancyPoliciesR\bpolicies\x12-\n" +
-	"\x05steps\x18\x03 \x03(\v2\x17.quorate.v1.PlannedStepR\x05steps\"\x8c\x01\n" +
+	"\x05steps\x18\x03 \x03(\v2\x17.quorate.v1.PlannedStepR\x05steps\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"\x8c\x01\n" +
 	"\vPlannedStep\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x120\n" +
 	"\x06levels\x18\x02 \x03(\v2\x18.quorate.v1.PlannedLevelR\x06levels\x123\n" +
