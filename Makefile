@@ -24,13 +24,13 @@ dev: build ## Run three members with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev $(ARGS)
 
 # .ci/test has the groups of packages, and how each is run.
-test: chromium mosquitto origin-servers lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
+test: asyncua chromium mosquitto origin-servers lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
 	GO=$(GO) RACE=$(RACE) .ci/test
 
 race: origin-servers lab-tools gcc ## Run only the tests in one process, under the race detector.
 	GO=$(GO) RACE=1 .ci/test virtual realtime
 
-test-interop: $(INTEROP)/node_modules/.installed ## Let OPC UA clients of others talk to real members. ARGS=-update writes docs/compatibility.md.
+test-interop: asyncua $(INTEROP)/node_modules/.installed ## Let OPC UA clients of others talk to real members. ARGS=-update writes docs/compatibility.md.
 	$(GO) test -count 1 -timeout 20m ./$(INTEROP) $(ARGS)
 
 RELEASE := 63f66ec
@@ -47,6 +47,12 @@ test-recipe: $(TOOLS)/.installed ## Add the example of docs/adding-a-resource.md
 
 chromium: ## Install the browser that the browser tests drive, if it is missing; as root, on Debian.
 	@.ci/need chromium:chromium
+
+.PHONY: asyncua
+asyncua: ## Install the Python client of the interop tests under bin/, if it is missing; with micromamba.
+	@if $(BIN)/asyncua/bin/python -I -c 'import asyncua' 2>/dev/null; then :; \
+	elif command -v micromamba >/dev/null; then micromamba create -q -y -p $(abspath $(BIN))/asyncua -c conda-forge asyncua=2.1.0; \
+	else echo "missing: micromamba, which installs asyncua for the test of its HaClient" >&2; fi
 
 # The MQTT broker that the tests of the outbox publish to.
 mosquitto:

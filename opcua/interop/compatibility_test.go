@@ -92,6 +92,7 @@ In each way that GetEndpoints offers, the client opened a channel and a session,
 	}) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", s.Set, s.Service, s.What, marks(c.steps[s]))
 	}
+	b.WriteString(haMarkdown())
 	return b.Bytes()
 }
 

@@ -40,7 +40,7 @@ func TestGuideTellsOfEveryClient(t *testing.T) {
 			}
 			found = true
 			how, _, _ := strings.Cut(cells[0], " ")
-			run := name == "quorate ua failover" || name == "node-opcua" || name == "gopcua"
+			run := name == "quorate ua failover" || name == "node-opcua" || name == "gopcua" || name == "asyncua"
 			if want := map[bool]string{true: "run", false: "read"}[run]; how != want {
 				t.Errorf("%s: how we know is %q, want %s", client, how, want)
 			}
