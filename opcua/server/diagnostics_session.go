@@ -22,7 +22,7 @@ type sessionRecord struct {
 	login   atomic.Pointer[loginRecord]   // nil before the first ActivateSession
 
 	requests, errors [serviceCount + unservedCount]atomic.Uint32
-	unauthorized     atomic.Uint32
+	denied           atomic.Uint32
 }
 
 // loginRecord is what the last ActivateSession has settled. It is never modified.
@@ -71,7 +71,7 @@ func (r *sessionRecord) answered(s service, status ua.StatusCode) {
 	if isBad(status) {
 		r.errors[s].Add(1)
 		if classOf(status) == classDenied {
-			r.unauthorized.Add(1)
+			r.denied.Add(1)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (s *session) diagnose() *ua.SessionDiagnosticsDataType {
 		total.TotalCount += c[i].TotalCount
 		total.ErrorCount += c[i].ErrorCount
 	}
-	d.TotalRequestCount, d.UnauthorizedRequestCount = total, r.unauthorized.Load()
+	d.TotalRequestCount, d.UnauthorizedRequestCount = total, r.denied.Load()
 	d.ReadCount, d.HistoryReadCount = &c[serviceRead], &c[serviceHistoryRead]
 	d.WriteCount, d.HistoryUpdateCount, d.CallCount = &c[serviceWrite], &c[serviceHistoryUpdate], &c[serviceCall]
 	d.CreateMonitoredItemsCount, d.ModifyMonitoredItemsCount = &c[serviceCreateItems], &c[serviceModifyItems]
