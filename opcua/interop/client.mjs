@@ -17,6 +17,7 @@ import {
   OPCUAClient,
   SecurityPolicy,
   TimestampsToReturn,
+  UserTokenType,
 } from "node-opcua-client";
 
 import { attempt } from "./attempt.mjs";
@@ -275,6 +276,22 @@ const scenarios = {
       c.disconnect().catch(() => {});
     }
     process.exit(0); // A connection to a server that is silent would be waited for.
+  },
+
+  // Follows each node with a client of its own, which reconnects as the library does by itself; until it is killed.
+  async panels() {
+    for (const [tag, nodeId] of Object.entries(options.nodes)) {
+      const c = await client({ requestedSessionTimeout: 600000, connectionStrategy: { initialDelay: 100, maxDelay: 200, maxRetry: -1 } });
+      await c.connect(options.endpoint);
+      const session = await c.createSession({ type: UserTokenType.UserName, userName: options.user, password: options.password });
+      const subscription = await session.createSubscription2({
+        requestedPublishingInterval: options.publishingInterval, requestedMaxKeepAliveCount: options.keepAliveCount,
+        requestedLifetimeCount: 3 * options.keepAliveCount, publishingEnabled: true,
+      });
+      ClientMonitoredItem.create(subscription, { nodeId, attributeId: AttributeIds.Value }, { samplingInterval: 0, queueSize: 10 }, TimestampsToReturn.Both)
+        .on("changed", (v) => say({ tag, value: plain(v) }));
+    }
+    await new Promise((resolve) => process.stdin.on("end", resolve).resume());
   },
 
   // Makes an attempt for each line of standard input, and says what came of it.
