@@ -214,10 +214,20 @@ func newEventView(e *quoratev1.Event) eventView {
 		v.tellOrigin(body.OriginChanged)
 	case *quoratev1.Event_PinChanged:
 		v.tellPin(body.PinChanged)
+	case *quoratev1.Event_TrustChanged:
+		v.tellTrust(body.TrustChanged)
 	default:
 		v.tellPartitions(e)
 	}
 	return v
+}
+
+func (v *eventView) tellTrust(c *quoratev1.TrustChange) {
+	if l := c.GetLogin(); l != nil {
+		v.Text = fmt.Sprintf("login of user %s (%s) %s", l.GetName(), l.GetRole(), c.GetChange())
+		return
+	}
+	v.Text = fmt.Sprintf("%s %s for %s %s", c.GetKind(), short(c.GetItem().GetFingerprint()), c.GetItem().GetStore(), c.GetChange())
 }
 
 func (v *eventView) tellPublished(g *quoratev1.Generation) {

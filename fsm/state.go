@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = OriginVersion
+const CommandVersion = TrustVersion
 
 // resources lists all parts of the state. Snapshots and the digest have them in this order, so a
 // new one goes to the end.
@@ -22,6 +22,7 @@ var resources = []resource{
 	groupResource,
 	deviceResource,
 	originResource,
+	trustResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -41,6 +42,7 @@ type State struct {
 	group       group
 	devices     devices
 	origins     origins
+	trust       trust
 }
 
 // New returns the state before the first entry.

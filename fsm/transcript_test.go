@@ -91,7 +91,7 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 // the tests whose names end in AreBounded show them.
 func reasons(t *testing.T) []string {
 	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations,
-		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins}
+		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins, ReasonTrustFull}
 	var found []string
 	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)

@@ -19,6 +19,7 @@ type application struct {
 	trusted          *certstore.Store // nil trusts all
 	users            *login.Users
 	userCertificates *certstore.Store
+	group            *groupTrust
 }
 
 // OPCUADir is where a data directory has the certificates of OPC UA applications.
@@ -52,9 +53,10 @@ func (p *parts) application() (*application, error) {
 		}
 		a.certificate = func() ([]byte, *rsa.PrivateKey) { return chain, key }
 	}
+	a.group = openGroupTrust(trustFile(s.DataDir), p.logger)
 	var err error
 	if !s.OPCUA.TrustAll {
-		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger}
+		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications}
 		if s.OPCUA.CA != "" {
 			options.Authorities = []string{s.OPCUA.CA}
 		}
@@ -63,11 +65,11 @@ func (p *parts) application() (*application, error) {
 		}
 	}
 	if a.userCertificates, err = certstore.Open(UsersDir(s.DataDir), certstore.Options{
-		Use: certstore.User, RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger,
+		Use: certstore.User, RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.userCertificates,
 	}); err != nil {
 		return nil, err
 	}
-	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger})
+	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger, Shared: a.group.users})
 	return a, err
 }
 

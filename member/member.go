@@ -54,6 +54,8 @@ type Member struct {
 	relay    *relay.Relay
 	registry *registryFeed
 
+	trust *groupTrust
+
 	// stopManager ends the manager's loop.
 	stopManager context.CancelFunc
 	running     sync.WaitGroup
@@ -127,6 +129,8 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err := p.openOrigins(m); err != nil {
 		return nil, err
 	}
+	m.trust = application.group
+	m.trust.source, m.trust.caughtUp = m.node, m.registry.caughtUp.Load
 	manager, err := p.newManager(m, credentials, application)
 	if err != nil {
 		return nil, err
@@ -138,7 +142,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.routes(m),
-		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health},
+		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders,
 	})
 	if err != nil {
 		return nil, err

@@ -50,22 +50,28 @@ func loadRegistry(file string) (*registry, error) {
 }
 
 func parseRegistry(raw []byte) (*registry, error) {
-	end := len(raw) - crc32.Size
-	if end < 0 || binary.BigEndian.Uint32(raw[end:]) != crc32.ChecksumIEEE(raw[:end]) {
-		return nil, errors.New("its checksum is wrong")
-	}
 	saved := &peerv1.SavedRegistry{}
-	if err := proto.Unmarshal(raw[:end], saved); err != nil {
+	if err := parseSaved(raw, saved); err != nil {
 		return nil, err
 	}
 	return &registry{saved}, nil
 }
 
-// save replaces the copy. If it can't, it removes the old one, which has rights and pins that no
-// longer hold.
-func (r *registry) save(file string) error {
+// parseSaved reads what save wrote.
+func parseSaved(raw []byte, into proto.Message) error {
+	end := len(raw) - crc32.Size
+	if end < 0 || binary.BigEndian.Uint32(raw[end:]) != crc32.ChecksumIEEE(raw[:end]) {
+		return errors.New("its checksum is wrong")
+	}
+	return proto.Unmarshal(raw[:end], into)
+}
+
+func (r *registry) save(file string) error { return save(file, r.SavedRegistry) }
+
+// save replaces a copy. If it can't, it removes the old one, which has rights that no longer hold.
+func save(file string, m proto.Message) error {
 	aside := file + ".new"
-	raw, err := proto.Marshal(r.SavedRegistry)
+	raw, err := proto.Marshal(m)
 	if err == nil {
 		err = writeSynced(aside, binary.BigEndian.AppendUint32(raw, crc32.ChecksumIEEE(raw)))
 	}

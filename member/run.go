@@ -14,6 +14,7 @@ func (m *Member) start(p *parts) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopManager = cancel
 	m.running.Go(func() { m.trimCache(ctx) })
+	m.running.Go(func() { m.trust.keep(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },

@@ -75,6 +75,8 @@ http:
     - {selector: quorate.v1.OriginService.ListOrigins, get: /v1/origins}
     - {selector: quorate.v1.OriginService.PinFile, post: /v1/pins, body: "*"}
     - {selector: quorate.v1.OriginService.ListPins, get: /v1/pins}
+    - {selector: quorate.v1.TrustService.ChangeTrust, post: "/v1/trust:change", body: "*"}
+    - {selector: quorate.v1.TrustService.ListTrust, get: /v1/trust}
     - {selector: quorate.v1.FileService.ListFiles, get: /v1/files}
     - {selector: quorate.v1.FileService.StatFile, get: "/v1/files:stat"}
     - {selector: quorate.v1.FileService.WatchFiles, get: "/v1/files:watch"}

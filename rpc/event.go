@@ -38,6 +38,9 @@ func kindFilter(ctx context.Context, kinds []string) (map[protoreflect.Name]bool
 		// Pins name files, and ListPins needs this role too.
 		delete(wanted, "pin_changed")
 	}
+	if callerFrom(ctx).role < pki.RoleAdministrator {
+		delete(wanted, "trust_changed")
+	}
 	return wanted, nil
 }
 

@@ -98,6 +98,8 @@ type Config struct {
 	Page Page
 	// Files is what FileService serves. Nil means that it answers Unimplemented.
 	Files *Files
+	// Trust reads what is to be trusted over OPC UA. Nil means that ChangeTrust answers Unimplemented.
+	Trust *TrustReaders
 	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is
 	// told who calls, gets a bounded body, and goes to the group by InProcess.
 	Routes map[string]func(w http.ResponseWriter, r *http.Request, who pki.Identity)

@@ -93,6 +93,10 @@ func TestWithoutSecrets(t *testing.T) {
 	if covered.GetSession() != redacted || covered.GetId() != "i" || !covered.GetDrained() || request.GetSession() != session {
 		t.Errorf("covered %v, of %v", covered, request)
 	}
+	hashed := &quoratev1.ChangeTrustRequest{PutLogins: []*quoratev1.Login{{Name: "ada", PasswordHash: "$argon2id$"}}}
+	if covered := withoutSecrets(hashed).(*quoratev1.ChangeTrustRequest); covered.GetPutLogins()[0].GetPasswordHash() != redacted {
+		t.Errorf("covered %v", covered)
+	}
 	// By an operator: that there was no session is what a reader wants to know.
 	if covered := withoutSecrets(&quoratev1.RemoveInstanceRequest{Id: "i"}).(*quoratev1.RemoveInstanceRequest); covered.GetSession() != "" {
 		t.Errorf("covered %v", covered)

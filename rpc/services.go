@@ -38,6 +38,7 @@ var services = []service{
 	{&quoratev1.AdapterService_ServiceDesc, quoratev1.RegisterAdapterServiceHandler, func(s *Server) any { return &adapterService{server: s} }},
 	{&quoratev1.DeviceService_ServiceDesc, quoratev1.RegisterDeviceServiceHandler, func(s *Server) any { return &deviceService{server: s} }},
 	{&quoratev1.OriginService_ServiceDesc, quoratev1.RegisterOriginServiceHandler, func(s *Server) any { return &originService{server: s} }},
+	{&quoratev1.TrustService_ServiceDesc, quoratev1.RegisterTrustServiceHandler, func(s *Server) any { return &trustService{server: s} }},
 }
 
 // methodsOf returns the descriptors of all methods of the services.

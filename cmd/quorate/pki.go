@@ -24,7 +24,7 @@ func newPKI(o *options) *cobra.Command {
 	}
 	dir := cmd.PersistentFlags().String("dir", defaultAuthorityDir, "`DIR` of the authority")
 	must(cmd.MarkPersistentFlagDirname("dir"))
-	cmd.AddCommand(newPKIInit(o, dir), newPKIIssue(o, dir), newPKIList(o, dir), newPKITrust(o), newPKIReject(o), newPKIUser(o))
+	cmd.AddCommand(newPKIInit(o, dir), newPKIIssue(o, dir), newPKIList(o, dir), newPKITrust(o), newPKIReject(o), newPKIUser(o), newPKIImport(o))
 	return cmd
 }
 
@@ -138,10 +138,13 @@ type certificate struct {
 func newPKIList(o *options, dir *string) *cobra.Command {
 	var folders *folderFlags
 	cmd := &cobra.Command{
-		Use:   "list [--data-dir DIR]",
-		Short: "List the authority and what it issued, or whom a member trusts over OPC UA",
+		Use:   "list [--group | --data-dir DIR]",
+		Short: "List the authority and what it issued, or whom the group or a member trusts over OPC UA",
 		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if folders.group {
+				return listGroup(cmd.Context(), o, folders)
+			}
 			if folders.dataDir != "" {
 				return listFolders(o, folders)
 			}

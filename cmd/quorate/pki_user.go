@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -19,24 +20,58 @@ import (
 func newPKIUser(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user",
-		Short: "The users that a member lets log in over OPC UA",
+		Short: "The users that the group or a member lets log in over OPC UA",
 		Args:  cobra.ArbitraryArgs,
 		RunE:  noVerb,
 	}
-	dataDir := cmd.PersistentFlags().String("data-dir", "", "data `DIR` of the member: the dataDir of its settings")
+	f := &folderFlags{users: true}
+	cmd.PersistentFlags().StringVar(&f.dataDir, "data-dir", "", "data `DIR` of the member: the dataDir of its settings")
+	cmd.PersistentFlags().BoolVar(&f.group, "group", false, groupUsage)
 	must(cmd.MarkPersistentFlagDirname("data-dir"))
-	cmd.AddCommand(newPKIUserAdd(o, dataDir), newPKIUserRemove(o, dataDir), newPKIUserList(o, dataDir))
+	cmd.AddCommand(newPKIUserAdd(o, f), newPKIUserRemove(o, f), newPKIUserList(o, f))
 	return cmd
 }
 
-func newPKIUserAdd(o *options, dataDir *string) *cobra.Command {
+// userList is where users are kept: in the group, or in a member's file.
+type userList interface {
+	addPassword(ctx context.Context, user login.User, password []byte) error
+	// addCertificate trusts the certificate too.
+	addCertificate(ctx context.Context, user login.User, der []byte) error
+	remove(ctx context.Context, name string) error
+	list(ctx context.Context) ([]login.Entry, error)
+}
+
+func (f *folderFlags) userList(o *options) (userList, error) {
+	switch {
+	case !f.group:
+		return memberUsers{f.dataDir}, checkDataDir(f.dataDir)
+	case f.dataDir != "":
+		return nil, errGroupOrFolders
+	}
+	return groupUsers{o}, nil
+}
+
+// memberUsers are the users in a member's file.
+type memberUsers struct{ dataDir string }
+
+func (m memberUsers) addPassword(_ context.Context, user login.User, password []byte) error {
+	return login.Add(member.UserFile(m.dataDir), server.RoleNames(), user, password)
+}
+
+func (m memberUsers) list(context.Context) ([]login.Entry, error) {
+	return login.List(member.UserFile(m.dataDir), server.RoleNames())
+}
+
+func newPKIUserAdd(o *options, f *folderFlags) *cobra.Command {
 	var role, passwordFile, certificateFile string
 	cmd := &cobra.Command{
-		Use:   "add NAME --data-dir DIR --role ROLE (--password-file FILE | --certificate FILE)",
+		Use:   "add NAME (--group | --data-dir DIR) --role ROLE (--password-file FILE | --certificate FILE)",
 		Short: "Add a user, or change a password or a role",
 		Long: `Add lets somebody log in over OPC UA, by a password or by a certificate (RSA, DER or PEM), which is trusted with it. The
-password is the first line of a file, or of standard input; only a hash of it is kept. A running member takes it at once. Run this as the user that the member runs as.`,
-		Example: `  quorate pki user add ada --data-dir /var/lib/quorate --role operator --password-file -
+password is the first line of a file, or of standard input; only a hash of it is kept. Running members take it at once.
+With --data-dir, run this as the user that the member runs as.`,
+		Example: `  quorate pki user add ada --group --role operator --password-file -
+  quorate pki user add ada --data-dir /var/lib/quorate --role operator --password-file -
   quorate pki user add press-4 --data-dir /var/lib/quorate --role viewer --certificate press-4.der`,
 		Args: cobra.ExactArgs(1),
 	}
@@ -46,22 +81,27 @@ password is the first line of a file, or of standard input; only a hash of it is
 	flags.StringVar(&certificateFile, "certificate", "", "`FILE` with the user's certificate")
 	cmd.MarkFlagsMutuallyExclusive("password-file", "certificate")
 	must(cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(server.RoleNames(), cobra.ShellCompDirectiveNoFileComp)))
-	cmd.RunE = func(_ *cobra.Command, arguments []string) error {
-		if err := checkDataDir(*dataDir); err != nil {
+	cmd.RunE = func(cmd *cobra.Command, arguments []string) error {
+		kept, err := f.userList(o)
+		if err != nil {
 			return err
 		}
-		user, file := login.User{Name: arguments[0], Role: role}, member.UserFile(*dataDir)
+		user := login.User{Name: arguments[0], Role: role}
 		switch {
 		case passwordFile != "":
 			password, err := firstLine(o, passwordFile)
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
 			}
-			if err := login.Add(file, server.RoleNames(), user, password); err != nil {
+			if err := kept.addPassword(cmd.Context(), user, password); err != nil {
 				return err
 			}
 		case certificateFile != "":
-			if err := addCertifiedUser(*dataDir, user, certificateFile); err != nil {
+			certificates, err := certstore.ReadCertificates(certificateFile)
+			if err != nil {
+				return fmt.Errorf("--certificate: %w", err)
+			}
+			if err := kept.addCertificate(cmd.Context(), user, certificates[0].Raw); err != nil {
 				return err
 			}
 		default:
@@ -74,18 +114,13 @@ password is the first line of a file, or of standard input; only a hash of it is
 	return cmd
 }
 
-func addCertifiedUser(dataDir string, user login.User, certificateFile string) error {
-	certificates, err := certstore.ReadCertificates(certificateFile)
-	if err != nil {
-		return fmt.Errorf("--certificate: %w", err)
-	}
-	store, err := (&folderFlags{dataDir: dataDir, users: true}).open()
+func (m memberUsers) addCertificate(_ context.Context, user login.User, leaf []byte) error {
+	store, err := (&folderFlags{dataDir: m.dataDir, users: true}).open()
 	if err != nil {
 		return err
 	}
-	leaf := certificates[0].Raw
 	// The role goes first: who is trusted and not in the list is a viewer.
-	if err := login.AddCertificate(member.UserFile(dataDir), server.RoleNames(), user, certstore.Fingerprint(leaf)); err != nil {
+	if err := login.AddCertificate(member.UserFile(m.dataDir), server.RoleNames(), user, certstore.Fingerprint(leaf)); err != nil {
 		return err
 	}
 	_, err = store.Add(leaf)
@@ -114,17 +149,18 @@ func firstLine(o *options, name string) ([]byte, error) {
 	return []byte(strings.TrimSuffix(line, "\r")), nil
 }
 
-func newPKIUserRemove(o *options, dataDir *string) *cobra.Command {
+func newPKIUserRemove(o *options, f *folderFlags) *cobra.Command {
 	return &cobra.Command{
-		Use:     "remove NAME --data-dir DIR",
+		Use:     "remove NAME (--group | --data-dir DIR)",
 		Short:   "Remove a user; sessions that are open stay until they end",
 		Example: `  quorate pki user remove ada --data-dir /var/lib/quorate`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, arguments []string) error {
-			if err := checkDataDir(*dataDir); err != nil {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			kept, err := f.userList(o)
+			if err != nil {
 				return err
 			}
-			if err := removeUser(*dataDir, arguments[0]); err != nil {
+			if err := kept.remove(cmd.Context(), arguments[0]); err != nil {
 				return err
 			}
 			return o.showPlain(map[string]string{"name": arguments[0]}, func(p *printer) { p.line("%s is removed", arguments[0]) })
@@ -132,13 +168,13 @@ func newPKIUserRemove(o *options, dataDir *string) *cobra.Command {
 	}
 }
 
-// removeUser takes the trust from the user's certificates too, which would make the user a viewer otherwise.
-func removeUser(dataDir, name string) error {
-	entries, err := login.List(member.UserFile(dataDir), server.RoleNames())
+// remove takes the trust from the user's certificates too, which would make the user a viewer otherwise.
+func (m memberUsers) remove(_ context.Context, name string) error {
+	entries, err := login.List(member.UserFile(m.dataDir), server.RoleNames())
 	if err != nil {
 		return err
 	}
-	store, err := (&folderFlags{dataDir: dataDir, users: true}).open()
+	store, err := (&folderFlags{dataDir: m.dataDir, users: true}).open()
 	if err != nil {
 		return err
 	}
@@ -150,7 +186,7 @@ func removeUser(dataDir, name string) error {
 			return err
 		}
 	}
-	return login.Remove(member.UserFile(dataDir), server.RoleNames(), name)
+	return login.Remove(member.UserFile(m.dataDir), server.RoleNames(), name)
 }
 
 // listedUser is a user as `pki user list` shows it.
@@ -161,16 +197,17 @@ type listedUser struct {
 	Fingerprint string `json:"fingerprint,omitempty"`
 }
 
-func newPKIUserList(o *options, dataDir *string) *cobra.Command {
+func newPKIUserList(o *options, f *folderFlags) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list --data-dir DIR",
+		Use:   "list (--group | --data-dir DIR)",
 		Short: "List the users",
 		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			if err := checkDataDir(*dataDir); err != nil {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			kept, err := f.userList(o)
+			if err != nil {
 				return err
 			}
-			entries, err := login.List(member.UserFile(*dataDir), server.RoleNames())
+			entries, err := kept.list(cmd.Context())
 			if err != nil {
 				return err
 			}

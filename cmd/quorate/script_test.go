@@ -26,6 +26,7 @@ import (
 //	interrupt                 interrupts it and demands exit code 0; "stop" is testscript's own, and ends a script as passed
 //	signal SIGNAL PID         sends KILL, INT, …
 //	gone PID                  waits until a process is gone
+//	revoke CA CERT LIST       writes a revocation list of CA.pem and CA.key with one certificate
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -38,6 +39,7 @@ func TestScripts(t *testing.T) {
 			"interrupt":  scriptInterrupt,
 			"signal":     scriptSignal,
 			"gone":       scriptGone,
+			"revoke":     scriptRevoke,
 		},
 	})
 }

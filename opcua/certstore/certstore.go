@@ -66,6 +66,8 @@ type Options struct {
 	// Authorities are files, DER or PEM, whose certificates are trusted as if they were in trusted/certs. One that can't be
 	// read is an error of Open; one that is gone later trusts nobody.
 	Authorities []string
+	// Shared, if set, is asked at each verification, and gives the same pointer until something changes.
+	Shared func() *Shared
 	// RequireRevocationLists refuses certificates of an authority of which there is no list that is up to date
 	// (Part 4 §6.1.3: this check may be suppressed). A list that is there counts in any case.
 	RequireRevocationLists bool
@@ -82,6 +84,7 @@ type Store struct {
 
 	mu    sync.Mutex
 	seen  []fileMark // what the folders held when they were last read
+	with  *Shared    // and what was shared then
 	lists *lists
 
 	files, lines budget

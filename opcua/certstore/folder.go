@@ -42,8 +42,9 @@ func (s *Store) current() *lists {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen := s.look() // Before reading, so that what is replaced in between is seen as new next time.
-	if s.lists == nil || !slices.Equal(seen, s.seen) {
-		s.seen, s.lists = seen, s.read(seen)
+	if shared := s.shared(); s.lists == nil || shared != s.with || !slices.Equal(seen, s.seen) {
+		s.seen, s.with, s.lists = seen, shared, s.read(seen)
+		s.lists.addShared(shared)
 	}
 	return s.lists
 }
@@ -91,21 +92,25 @@ func (s *Store) read(marks []fileMark) *lists {
 		if len(certificates)+len(revocations) == 0 {
 			s.o.Logger.Warn("a certificate file holds neither certificate nor revocation list", "file", m.path, "cause", whyUnreadable(content))
 		}
-		for _, c := range certificates {
-			if m.trusted {
-				l.trusted[sha256.Sum256(c.Raw)] = struct{}{}
-			}
-			l.issuers[string(c.RawSubject)] = append(l.issuers[string(c.RawSubject)], c)
-		}
-		for _, r := range revocations {
-			list := &revocationList{r, make(map[string]struct{}, len(r.RevokedCertificateEntries))}
-			for _, e := range r.RevokedCertificateEntries {
-				list.serials[string(e.SerialNumber.Bytes())] = struct{}{}
-			}
-			l.revoked[string(r.RawIssuer)] = append(l.revoked[string(r.RawIssuer)], list)
-		}
+		l.add(certificates, revocations, m.trusted)
 	}
 	return l
+}
+
+func (l *lists) add(certificates []*x509.Certificate, revocations []*x509.RevocationList, trusted bool) {
+	for _, c := range certificates {
+		if trusted {
+			l.trusted[sha256.Sum256(c.Raw)] = struct{}{}
+		}
+		l.issuers[string(c.RawSubject)] = append(l.issuers[string(c.RawSubject)], c)
+	}
+	for _, r := range revocations {
+		list := &revocationList{r, make(map[string]struct{}, len(r.RevokedCertificateEntries))}
+		for _, e := range r.RevokedCertificateEntries {
+			list.serials[string(e.SerialNumber.Bytes())] = struct{}{}
+		}
+		l.revoked[string(r.RawIssuer)] = append(l.revoked[string(r.RawIssuer)], list)
+	}
 }
 
 // parse returns the certificates and revocation lists of a file, DER or PEM; what is neither is left out.

@@ -24,6 +24,10 @@ type list struct {
 	certificates map[string]User
 }
 
+func newList() *list {
+	return &list{passwords: map[string]passwordEntry{}, certificates: map[string]User{}}
+}
+
 type passwordEntry struct {
 	User
 	hash hash
@@ -62,7 +66,7 @@ func readFile(file string) ([]byte, error) {
 
 // parseList parses lines; blank ones and those that begin with # say nothing.
 func parseList(content []byte, roles []string) (*list, error) {
-	l := &list{passwords: map[string]passwordEntry{}, certificates: map[string]User{}}
+	l := newList()
 	number := 0
 	for line := range strings.Lines(string(content)) {
 		number++
@@ -150,10 +154,11 @@ func List(file string, roles []string) ([]Entry, error) {
 
 // Add gives a user a password, and a role in place of the one before, if there was any. The rest of the file stays as it is.
 func Add(file string, roles []string, user User, password []byte) error {
-	if len(password) < MinPasswordBytes || len(password) > MaxPasswordBytes {
-		return fmt.Errorf("login: password: want %d to %d bytes, got %d", MinPasswordBytes, MaxPasswordBytes, len(password))
+	hash, err := Hash(password)
+	if err != nil {
+		return err
 	}
-	return put(file, roles, user, newHash(password).String(), func(line string) bool {
+	return put(file, roles, user, hash, func(line string) bool {
 		return strings.HasPrefix(line, user.Name+":") && !strings.Contains(line, ":"+certificatePrefix)
 	})
 }

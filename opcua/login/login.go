@@ -23,6 +23,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -58,6 +59,8 @@ type User struct {
 type Options struct {
 	// Roles are the names that a line may have as role.
 	Roles []string
+	// Shared, if set, is asked at each login, and gives the same pointer until something changes.
+	Shared func() *Shared
 	// Logger gets what an administrator should know, never a secret; nil is silence.
 	Logger *slog.Logger
 	// Now is the clock of the delays; nil means time.Now.
@@ -77,6 +80,8 @@ type Users struct {
 	list       *list
 	secret     [sha256.Size]byte // the key of what is remembered
 	remembered map[[sha256.Size]byte]struct{}
+
+	union atomic.Pointer[union]
 }
 
 // Open reads the users of a file. One that isn't there has no users, and may be made later. The error names the line that is wrong.
@@ -101,9 +106,9 @@ func Open(file string, o Options) (*Users, error) {
 	return u, nil
 }
 
-// current returns the users of now: the file is looked at, and read again if it is another. One that has a mistake is
+// own returns the users of the file, which is looked at, and read again if it is another. One that has a mistake is
 // refused as a whole, and the users before stay.
-func (u *Users) current() *list {
+func (u *Users) own() *list {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	seen, err := os.Stat(u.file)

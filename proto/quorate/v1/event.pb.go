@@ -57,6 +57,7 @@ type Event struct {
 	//	*Event_DevicesRemoved
 	//	*Event_OriginChanged
 	//	*Event_PinChanged
+	//	*Event_TrustChanged
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -319,6 +320,15 @@ func (x *Event) GetPinChanged() *Pin {
 	return nil
 }
 
+func (x *Event) GetTrustChanged() *TrustChange {
+	if x != nil {
+		if x, ok := x.Body.(*Event_TrustChanged); ok {
+			return x.TrustChanged
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -400,6 +410,11 @@ type Event_PinChanged struct {
 	PinChanged *Pin `protobuf:"bytes,51,opt,name=pin_changed,json=pinChanged,proto3,oneof"`
 }
 
+type Event_TrustChanged struct {
+	// Only administrators are told.
+	TrustChanged *TrustChange `protobuf:"bytes,60,opt,name=trust_changed,json=trustChanged,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -437,6 +452,8 @@ func (*Event_DevicesRemoved) isEvent_Body() {}
 func (*Event_OriginChanged) isEvent_Body() {}
 
 func (*Event_PinChanged) isEvent_Body() {}
+
+func (*Event_TrustChanged) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -844,7 +861,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xd3\f\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x93\r\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -878,7 +895,8 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x0fdevices_removed\x18) \x01(\v2\x1a.quorate.v1.DevicesRemovedH\x00R\x0edevicesRemoved\x12A\n" +
 	"\x0eorigin_changed\x182 \x01(\v2\x18.quorate.v1.OriginChangeH\x00R\roriginChanged\x122\n" +
 	"\vpin_changed\x183 \x01(\v2\x0f.quorate.v1.PinH\x00R\n" +
-	"pinChangedB\x06\n" +
+	"pinChanged\x12>\n" +
+	"\rtrust_changed\x18< \x01(\v2\x17.quorate.v1.TrustChangeH\x00R\ftrustChangedB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -955,8 +973,9 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*DevicesRemoved)(nil),        // 21: quorate.v1.DevicesRemoved
 	(*OriginChange)(nil),          // 22: quorate.v1.OriginChange
 	(*Pin)(nil),                   // 23: quorate.v1.Pin
-	(*ResponseHeader)(nil),        // 24: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 25: quorate.v1.ReadOptions
+	(*TrustChange)(nil),           // 24: quorate.v1.TrustChange
+	(*ResponseHeader)(nil),        // 25: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 26: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -981,20 +1000,21 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	21, // 19: quorate.v1.Event.devices_removed:type_name -> quorate.v1.DevicesRemoved
 	22, // 20: quorate.v1.Event.origin_changed:type_name -> quorate.v1.OriginChange
 	23, // 21: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
-	24, // 22: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 23: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	25, // 24: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	24, // 25: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 26: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 27: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 28: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 29: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 30: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	29, // [29:31] is the sub-list for method output_type
-	27, // [27:29] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	24, // 22: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
+	25, // 23: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 24: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	26, // 25: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	25, // 26: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 27: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 28: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 29: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 30: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 31: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	30, // [30:32] is the sub-list for method output_type
+	28, // [28:30] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1015,6 +1035,7 @@ func file_quorate_v1_event_proto_init() {
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
 	file_quorate_v1_topology_proto_init()
+	file_quorate_v1_trust_proto_init()
 	file_quorate_v1_event_proto_msgTypes[0].OneofWrappers = []any{
 		(*Event_TopologyPublished)(nil),
 		(*Event_LeaseBegun)(nil),
@@ -1035,6 +1056,7 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_DevicesRemoved)(nil),
 		(*Event_OriginChanged)(nil),
 		(*Event_PinChanged)(nil),
+		(*Event_TrustChanged)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -157,6 +157,7 @@ type Command struct {
 	//	*Command_UnregisterOrigin
 	//	*Command_PinFile
 	//	*Command_PublishWithOrigins
+	//	*Command_ChangeTrust
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -670,6 +671,15 @@ func (x *Command) GetPublishWithOrigins() *PublishWithOrigins {
 	return nil
 }
 
+func (x *Command) GetChangeTrust() *ChangeTrust {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ChangeTrust); ok {
+			return x.ChangeTrust
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -874,6 +884,10 @@ type Command_PublishWithOrigins struct {
 	PublishWithOrigins *PublishWithOrigins `protobuf:"bytes,125,opt,name=publish_with_origins,json=publishWithOrigins,proto3,oneof"`
 }
 
+type Command_ChangeTrust struct {
+	ChangeTrust *ChangeTrust `protobuf:"bytes,130,opt,name=change_trust,json=changeTrust,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -973,6 +987,8 @@ func (*Command_UnregisterOrigin) isCommand_Body() {}
 func (*Command_PinFile) isCommand_Body() {}
 
 func (*Command_PublishWithOrigins) isCommand_Body() {}
+
+func (*Command_ChangeTrust) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3065,12 +3081,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe9\x1c\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xac\x1d\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3133,7 +3149,8 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x12set_origin_enabled\x18z \x01(\v2 .quorate.log.v1.SetOriginEnabledH\x00R\x10setOriginEnabled\x12O\n" +
 	"\x11unregister_origin\x18{ \x01(\v2 .quorate.log.v1.UnregisterOriginH\x00R\x10unregisterOrigin\x124\n" +
 	"\bpin_file\x18| \x01(\v2\x17.quorate.log.v1.PinFileH\x00R\apinFile\x12V\n" +
-	"\x14publish_with_origins\x18} \x01(\v2\".quorate.log.v1.PublishWithOriginsH\x00R\x12publishWithOriginsB\x06\n" +
+	"\x14publish_with_origins\x18} \x01(\v2\".quorate.log.v1.PublishWithOriginsH\x00R\x12publishWithOrigins\x12A\n" +
+	"\fchange_trust\x18\x82\x01 \x01(\v2\x1b.quorate.log.v1.ChangeTrustH\x00R\vchangeTrustB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3362,11 +3379,12 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*SetOriginEnabled)(nil),      // 52: quorate.log.v1.SetOriginEnabled
 	(*UnregisterOrigin)(nil),      // 53: quorate.log.v1.UnregisterOrigin
 	(*PinFile)(nil),               // 54: quorate.log.v1.PinFile
-	(*v1.Topology)(nil),           // 55: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 56: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 57: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 58: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 59: quorate.v1.PartitionSettings
+	(*ChangeTrust)(nil),           // 55: quorate.log.v1.ChangeTrust
+	(*v1.Topology)(nil),           // 56: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 57: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 58: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 59: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 60: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3422,20 +3440,21 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	53, // 50: quorate.log.v1.Command.unregister_origin:type_name -> quorate.log.v1.UnregisterOrigin
 	54, // 51: quorate.log.v1.Command.pin_file:type_name -> quorate.log.v1.PinFile
 	7,  // 52: quorate.log.v1.Command.publish_with_origins:type_name -> quorate.log.v1.PublishWithOrigins
-	55, // 53: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 54: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	37, // 55: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	35, // 56: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	56, // 57: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	57, // 58: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	57, // 59: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	58, // 60: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	59, // 61: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	55, // 53: quorate.log.v1.Command.change_trust:type_name -> quorate.log.v1.ChangeTrust
+	56, // 54: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 55: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	37, // 56: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	35, // 57: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	57, // 58: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	58, // 59: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	58, // 60: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	59, // 61: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	60, // 62: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3445,6 +3464,7 @@ func file_quorate_log_v1_entry_proto_init() {
 	}
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
+	file_quorate_log_v1_trust_proto_init()
 	file_quorate_log_v1_entry_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_OpenTerm)(nil),
 		(*Command_Tick)(nil),
@@ -3496,6 +3516,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_UnregisterOrigin)(nil),
 		(*Command_PinFile)(nil),
 		(*Command_PublishWithOrigins)(nil),
+		(*Command_ChangeTrust)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

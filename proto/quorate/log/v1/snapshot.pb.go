@@ -50,6 +50,9 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_OriginsOfGroup
 	//	*SnapshotRecord_Origin
 	//	*SnapshotRecord_Pin
+	//	*SnapshotRecord_TrustOfGroup
+	//	*SnapshotRecord_TrustItem
+	//	*SnapshotRecord_Login
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -290,6 +293,33 @@ func (x *SnapshotRecord) GetPin() *PinRecord {
 	return nil
 }
 
+func (x *SnapshotRecord) GetTrustOfGroup() *TrustRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_TrustOfGroup); ok {
+			return x.TrustOfGroup
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetTrustItem() *v1.TrustItem {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_TrustItem); ok {
+			return x.TrustItem
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetLogin() *v1.Login {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Login); ok {
+			return x.Login
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -382,6 +412,18 @@ type SnapshotRecord_Pin struct {
 	Pin *PinRecord `protobuf:"bytes,22,opt,name=pin,proto3,oneof"`
 }
 
+type SnapshotRecord_TrustOfGroup struct {
+	TrustOfGroup *TrustRecord `protobuf:"bytes,23,opt,name=trust_of_group,json=trustOfGroup,proto3,oneof"`
+}
+
+type SnapshotRecord_TrustItem struct {
+	TrustItem *v1.TrustItem `protobuf:"bytes,24,opt,name=trust_item,json=trustItem,proto3,oneof"`
+}
+
+type SnapshotRecord_Login struct {
+	Login *v1.Login `protobuf:"bytes,25,opt,name=login,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -425,6 +467,12 @@ func (*SnapshotRecord_OriginsOfGroup) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_Origin) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Pin) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_TrustOfGroup) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_TrustItem) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Login) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -1118,8 +1166,7 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xa3\n" +
-	"\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xcb\v\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1147,7 +1194,11 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\x04sink\x18\x13 \x01(\v2\x10.quorate.v1.SinkH\x00R\x04sink\x12I\n" +
 	"\x10origins_of_group\x18\x14 \x01(\v2\x1d.quorate.log.v1.OriginsRecordH\x00R\x0eoriginsOfGroup\x126\n" +
 	"\x06origin\x18\x15 \x01(\v2\x1c.quorate.v1.RegisteredOriginH\x00R\x06origin\x12-\n" +
-	"\x03pin\x18\x16 \x01(\v2\x19.quorate.log.v1.PinRecordH\x00R\x03pinB\x06\n" +
+	"\x03pin\x18\x16 \x01(\v2\x19.quorate.log.v1.PinRecordH\x00R\x03pin\x12C\n" +
+	"\x0etrust_of_group\x18\x17 \x01(\v2\x1b.quorate.log.v1.TrustRecordH\x00R\ftrustOfGroup\x126\n" +
+	"\n" +
+	"trust_item\x18\x18 \x01(\v2\x15.quorate.v1.TrustItemH\x00R\ttrustItem\x12)\n" +
+	"\x05login\x18\x19 \x01(\v2\x11.quorate.v1.LoginH\x00R\x05loginB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1244,11 +1295,14 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*OriginsRecord)(nil),        // 21: quorate.log.v1.OriginsRecord
 	(*v1.RegisteredOrigin)(nil),  // 22: quorate.v1.RegisteredOrigin
 	(*PinRecord)(nil),            // 23: quorate.log.v1.PinRecord
-	(*Outcome)(nil),              // 24: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 25: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 26: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 27: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 28: quorate.v1.Instance
+	(*TrustRecord)(nil),          // 24: quorate.log.v1.TrustRecord
+	(*v1.TrustItem)(nil),         // 25: quorate.v1.TrustItem
+	(*v1.Login)(nil),             // 26: quorate.v1.Login
+	(*Outcome)(nil),              // 27: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 28: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 29: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 30: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 31: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1273,20 +1327,23 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	21, // 19: quorate.log.v1.SnapshotRecord.origins_of_group:type_name -> quorate.log.v1.OriginsRecord
 	22, // 20: quorate.log.v1.SnapshotRecord.origin:type_name -> quorate.v1.RegisteredOrigin
 	23, // 21: quorate.log.v1.SnapshotRecord.pin:type_name -> quorate.log.v1.PinRecord
-	3,  // 22: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	24, // 23: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	25, // 24: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	26, // 25: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	27, // 26: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	27, // 27: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	27, // 28: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	27, // 29: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	28, // 30: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	24, // 22: quorate.log.v1.SnapshotRecord.trust_of_group:type_name -> quorate.log.v1.TrustRecord
+	25, // 23: quorate.log.v1.SnapshotRecord.trust_item:type_name -> quorate.v1.TrustItem
+	26, // 24: quorate.log.v1.SnapshotRecord.login:type_name -> quorate.v1.Login
+	3,  // 25: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	27, // 26: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	28, // 27: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	29, // 28: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	30, // 29: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	30, // 30: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	30, // 31: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	30, // 32: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	31, // 33: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1297,6 +1354,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_outcome_proto_init()
+	file_quorate_log_v1_trust_proto_init()
 	file_quorate_log_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
 		(*SnapshotRecord_Clock)(nil),
 		(*SnapshotRecord_Generation)(nil),
@@ -1320,6 +1378,9 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_OriginsOfGroup)(nil),
 		(*SnapshotRecord_Origin)(nil),
 		(*SnapshotRecord_Pin)(nil),
+		(*SnapshotRecord_TrustOfGroup)(nil),
+		(*SnapshotRecord_TrustItem)(nil),
+		(*SnapshotRecord_Login)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
