@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
+	"quorate/opcua/appcert"
 	"quorate/opcua/certstore"
 	"quorate/opcua/login"
 	"quorate/opcua/server"
@@ -54,6 +57,8 @@ func (p *parts) application() (*application, error) {
 		a.certificate = func() ([]byte, *rsa.PrivateKey) { return chain, key }
 	}
 	a.group = openGroupTrust(trustFile(s.DataDir), p.logger)
+	chain, _ := a.certificate()
+	p.checkApplicationHosts(chain)
 	var err error
 	if !s.OPCUA.TrustAll {
 		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications}
@@ -71,6 +76,31 @@ func (p *parts) application() (*application, error) {
 	}
 	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger, Shared: a.group.users})
 	return a, err
+}
+
+// checkApplicationHosts warns of a certificate that lacks the endpoint's host, which clients look
+// for in it (Part 4 §6.1.3). It is not replaced, since other clients trust it by its thumbprint.
+func (p *parts) checkApplicationHosts(chain []byte) {
+	certificates, err := appcert.ParseChain(chain)
+	if err != nil {
+		return // It was read before.
+	}
+	s, c := p.settings, certificates[0]
+	file, remedy := s.OPCUA.Cert, "have one issued for this host, or name one of its hosts in opcua.endpointUrl"
+	if file == "" {
+		file = pki.ApplicationCertificateFile(OPCUADir(s.DataDir))
+		remedy = "move the file away and restart to have a new one made, which clients must trust again"
+	}
+	has := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		has = append(has, ip.String())
+	}
+	for _, host := range s.applicationHosts() {
+		if c.VerifyHostname(host) != nil {
+			p.logger.Warn("the OPC UA application certificate is for other hosts than the endpoint's, so clients may refuse it",
+				"host", host, "certificateHosts", strings.Join(has, ","), "file", file, "remedy", remedy)
+		}
+	}
 }
 
 // applicationHosts are the names under which clients reach the OPC UA endpoint, for its certificate.

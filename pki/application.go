@@ -34,7 +34,7 @@ func EnsureApplicationCertificate(dir, applicationURI string, hosts []string, no
 	if err != nil {
 		return nil, nil, err
 	}
-	certFile := filepath.Join(dir, applicationDir, applicationCertFile)
+	certFile := ApplicationCertificateFile(dir)
 	key, err = ensureRSAKey(filepath.Join(dir, applicationDir, applicationKeyFile), applicationKeyBits)
 	if err != nil {
 		return nil, nil, err
@@ -51,6 +51,11 @@ func EnsureApplicationCertificate(dir, applicationURI string, hosts []string, no
 		return nil, nil, fmt.Errorf("pki: %s: %w; move it away to have a new one made, which clients must trust again", certFile, err)
 	}
 	return certDER, key, nil
+}
+
+// ApplicationCertificateFile is where [EnsureApplicationCertificate] keeps the certificate of dir.
+func ApplicationCertificateFile(dir string) string {
+	return filepath.Join(dir, applicationDir, applicationCertFile)
 }
 
 func parseApplicationURI(text string) (*url.URL, error) {
