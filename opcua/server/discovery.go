@@ -63,7 +63,7 @@ func (v *services) endpoints(ch secureChannel, requested string) []*ua.EndpointD
 			ServerCertificate:   leafOf(chain),
 			SecurityMode:        o.Mode,
 			SecurityPolicyURI:   o.PolicyURI,
-			UserIdentityTokens:  v.userTokens(o.PolicyURI),
+			UserIdentityTokens:  v.endpointTokens(o.PolicyURI, o.Mode),
 			TransportProfileURI: transportProfile,
 			SecurityLevel:       securityLevel(o),
 		}

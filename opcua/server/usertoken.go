@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gopcua/opcua/ua"
 
@@ -119,6 +120,25 @@ func (v *services) userTokens(policyURI string) []*ua.UserTokenPolicy {
 	return tokens
 }
 
+// endpointTokens are the userTokens that an endpoint lists. Where it only signs, tokens name its
+// policy themselves: some clients take a token without one as leave to send the password in clear.
+// Each policy of a token has an id of its own (Part 4 §7.41).
+func (v *services) endpointTokens(policyURI string, mode ua.MessageSecurityMode) []*ua.UserTokenPolicy {
+	tokens := v.userTokens(policyURI)
+	if mode != ua.MessageSecurityModeSign {
+		return tokens
+	}
+	tokens = slices.Clone(tokens)
+	for i, p := range tokens {
+		if p.TokenType != ua.UserTokenTypeAnonymous && p.SecurityPolicyURI == "" {
+			own := *p
+			own.PolicyID += "-" + strings.ToLower(strings.TrimPrefix(policyURI, ua.SecurityPolicyURIPrefix))
+			own.SecurityPolicyURI, tokens[i] = policyURI, &own
+		}
+	}
+	return tokens
+}
+
 // authenticate finds out who the user is. No token at all means anonymous (Part 4 §5.7.3.2).
 func (v *services) authenticate(s *session, ch secureChannel, r *ua.ActivateSessionRequest) (Identity, ua.StatusCode) {
 	var token any = &ua.AnonymousIdentityToken{}
@@ -131,7 +151,8 @@ func (v *services) authenticate(s *session, ch secureChannel, r *ua.ActivateSess
 	if !ok {
 		return Identity{}, ua.StatusBadIdentityTokenInvalid
 	}
-	offered := v.userTokens(s.policy)
+	// The plain ids count on Sign endpoints too: they mean the same, and clients store endpoints.
+	offered := slices.Concat(v.endpointTokens(s.policy, s.mode), v.userTokens(s.policy))
 	i := slices.IndexFunc(offered, func(p *ua.UserTokenPolicy) bool {
 		// Clients make up the policy's name of an anonymous token, which says nothing that the name could change.
 		return p.TokenType == kind && (p.PolicyID == policyID || kind == ua.UserTokenTypeAnonymous)
@@ -187,7 +208,18 @@ func (v *services) password(s *session, ch secureChannel, policyURI string, t *u
 		return nil, ua.StatusBadIdentityTokenInvalid
 	}
 	secret := t.Password
-	if policyURI != ua.SecurityPolicyURINone {
+	switch {
+	case policyURI == ua.SecurityPolicyURINone:
+	case channel.IsEncryptedSecret(t.Password): // It names its own algorithms.
+		_, key := ch.ServerCertificate()
+		var err error
+		v.signing <- struct{}{}
+		secret, err = channel.DecryptSecret(policyURI, key, t.Password, s.nonce)
+		<-v.signing
+		if err != nil {
+			return nil, ua.StatusBadIdentityTokenInvalid
+		}
+	default:
 		if t.EncryptionAlgorithm != channel.EncryptionAlgorithm(policyURI) {
 			return nil, ua.StatusBadIdentityTokenInvalid
 		}
