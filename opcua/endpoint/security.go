@@ -101,7 +101,11 @@ func (c *Config) authenticate(given server.Credentials) (server.Identity, ua.Sta
 		}
 		return server.Identity{}, ua.StatusBadIdentityTokenRejected
 	case ua.UserTokenTypeUserName:
-		user, err := c.Users.Password(given.UserName, given.Password, given.RemoteAddr)
+		application := ""
+		if given.Application != nil && c.Applications != nil { // Where all are trusted, anybody is a new one for each guess.
+			application = certstore.Fingerprint(given.Application)
+		}
+		user, err := c.Users.ApplicationPassword(given.UserName, given.Password, application, given.RemoteAddr)
 		switch {
 		case errors.Is(err, login.ErrBusy):
 			return server.Identity{}, ua.StatusBadTCPServerTooBusy

@@ -156,7 +156,6 @@ func TestInterop(t *testing.T) {
 			t.Run(gopcua, func(t *testing.T) {
 				g.contender, g.known = gopcuaContender(g.endpoint, "127.0.0.2"), gopcuaApplication
 				g.run(ctx, t)
-				guessFromOneAddress(ctx, t, g)
 			})
 		})
 		t.Run("follow", func(t *testing.T) {

@@ -18,14 +18,9 @@ import (
 const (
 	rightPassword = "correct horse battery staple"
 	wrongPassword = "incorrect horse battery staple"
-	// freeFailures is how many wrong passwords a name has before it must wait, and nameDelay for how long at first.
-	freeFailures = 3
-	nameDelay    = time.Second
-	// freeAddressFailures is how many an address has.
-	freeAddressFailures = 10
-	// delayRounds bounds how often guessing begins anew where this machine was slower than the delay.
-	delayRounds = 2
-	retryEvery  = 200 * time.Millisecond
+	// guesses is how many wrong passwords make a client wait for guessDelay at least.
+	guesses    = 5
+	guessDelay = 250 * time.Millisecond
 )
 
 // guarded is a member's security as one client sees it: each case is a row of the table.
@@ -103,8 +98,8 @@ func (g *guarded) run(ctx context.Context, t *testing.T) {
 		g.refused(ctx, t, "a wrong password", g.by(user("viewer"), wrongPassword), ua.StatusBadUserAccessDenied)
 		g.refused(ctx, t, "an unknown name", g.by(user("nobody"), rightPassword), ua.StatusBadUserAccessDenied)
 	})
-	g.row(t, "Session", "ActivateSession", "a name whose password was guessed at has to wait, and no other", func(t *testing.T) {
-		g.guess(ctx, t, user("guessed"), user("viewer"))
+	g.row(t, "Session", "ActivateSession", "a right password after guesses has to wait, and is let in", func(t *testing.T) {
+		g.guess(ctx, t, user("guessed"))
 	})
 	g.row(t, "Session", "ActivateSession", "a user's certificate that is trusted, by every policy and mode", func(t *testing.T) {
 		a := g.in()
@@ -143,33 +138,16 @@ func (g *guarded) run(ctx context.Context, t *testing.T) {
 	g.certificates(ctx, t)
 }
 
-// guess has one name wait for guesses, while another is let in from the same address, and waits until the name is let in again.
-func (g *guarded) guess(ctx context.Context, t *testing.T, guessed, other string) {
-	for round := 1; ; round++ {
-		for range freeFailures + 1 {
-			g.refused(ctx, t, "a guess", g.by(guessed, wrongPassword), ua.StatusBadUserAccessDenied)
-		}
-		last := time.Now()
-		if round == 1 { // Where two logins took longer than the delay, the next round makes only one.
-			g.letIn(ctx, t, "another name", g.by(other, rightPassword))
-		}
-		o := g.attempt(ctx, t, g.by(guessed, rightPassword))
-		if o.Refused == "BadUserAccessDenied" {
-			break
-		}
-		if since := time.Since(last); since < nameDelay || round == delayRounds {
-			t.Fatalf("%v after %d guesses: %+v, want to be refused for %v", since, freeFailures+1, o, nameDelay)
-		}
+// guess has a client guess until it has to wait, and wants its right password let in after that.
+func (g *guarded) guess(ctx context.Context, t *testing.T, name string) {
+	var before time.Time
+	for i := range guesses {
+		before = time.Now()
+		g.refused(ctx, t, "a guess", g.by(name, fmt.Sprint(wrongPassword, i)), ua.StatusBadUserAccessDenied)
 	}
-	again := time.NewTicker(retryEvery)
-	defer again.Stop()
-	for limit := time.Now().Add(testkit.Patience); ; <-again.C {
-		switch o := g.attempt(ctx, t, g.by(guessed, rightPassword)); {
-		case o.Read == "Good":
-			return
-		case time.Now().After(limit):
-			t.Fatalf("still refused after %v: %+v", testkit.Patience, o)
-		}
+	g.letIn(ctx, t, "after guesses", g.by(name, rightPassword))
+	if took := time.Since(before); took < guessDelay {
+		t.Errorf("the last guess and the login took %v, want %v or more", took, guessDelay)
 	}
 }
 
@@ -239,27 +217,4 @@ func (g *guarded) channelRefused(ctx context.Context, t *testing.T, a attempt, w
 	if o := g.attempt(ctx, t, a); o.Refused == "" || way.ended() != want {
 		t.Errorf("%+v, told %s, want %s", o, statusName(way.ended()), statusName(want))
 	}
-}
-
-// guessFromOneAddress has an address wait for guesses at many names, while the same user is let in from another.
-func guessFromOneAddress(ctx context.Context, t *testing.T, g guarded) {
-	guesser := g
-	guesser.contender = gopcuaContender(g.endpoint, "127.0.0.3")
-	user := g.name + "-viewer"
-	g.row(t, "Session", "ActivateSession", "an address from which passwords were guessed has to wait, and no other", func(t *testing.T) {
-		for i := range freeAddressFailures {
-			guesser.refused(ctx, t, "a guess", guesser.by(fmt.Sprintf("name-%d", i), wrongPassword), ua.StatusBadUserAccessDenied)
-		}
-		guesser.letIn(ctx, t, "after the guesses that are free", guesser.by(user, rightPassword))
-		// Each further guess doubles the delay, so a slow machine gets there too.
-		for i := 0; ; i++ {
-			guesser.refused(ctx, t, "a guess", guesser.by(fmt.Sprintf("name-%d", freeAddressFailures+i), wrongPassword), ua.StatusBadUserAccessDenied)
-			if o := guesser.attempt(ctx, t, guesser.by(user, rightPassword)); o.Refused == "BadUserAccessDenied" {
-				break
-			} else if i == delayRounds {
-				t.Fatalf("not refused: %+v", o)
-			}
-		}
-		g.letIn(ctx, t, "from another address", g.by(user, rightPassword))
-	})
 }

@@ -5,16 +5,21 @@
 //	NAME:ROLE:$argon2id$v=19$m=19456,t=2,p=1$SALT$KEY   logs in by password
 //	NAME:ROLE:x509-sha256=FINGERPRINT                   logs in by the certificate of that SHA-256
 //
-// Guessing passwords is made slow, and must not make anything else slow. A password is compared with argon2id (RFC 9106), one at
-// a time, so that logins take one processor at most; others wait in a short queue. After some failures, an address has to
-// wait longer and longer, and so has everyone who tries the same name; for names the longest wait is short, since otherwise a
-// stranger could keep a user out. Refusals for any of these reasons look the same.
+// Guessing passwords is made slow, and must not keep anybody out. A password is compared with
+// argon2id (RFC 9106), one at a time, so that logins take one processor at most. Failures count
+// against a client (Part 4 §7.40.2.1): its application where that is proven, else its address and
+// the name together. After some, its logins wait before they are tried, right and wrong ones alike.
+// A wrong password that a client repeats is no new guess: it is refused at once, and not counted.
+//
+// Addresses and names are cheap. So a client without an application also waits, less long, for
+// failures at its name from anywhere and from its address at any name, until it has logged in once.
 //
 // Passwords that were right are remembered as a keyed hash, in memory only, so that a thousand sessions of one user that come
 // back after a failover cost one argon2.
 package login
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -39,14 +44,14 @@ const (
 	MinPasswordBytes = 8
 	// MaxHashWait is how long a login waits for its turn until it is told that the server is busy.
 	MaxHashWait = 3 * time.Second
-	// maxRemembered bounds the passwords that are remembered to be right.
+	// maxRemembered bounds each memo.
 	maxRemembered = 1_024
 )
 
 var (
-	// ErrDenied says that there is no such user with such a password, or that it can't be tried yet.
+	// ErrDenied says that there is no such user with such a password.
 	ErrDenied = errors.New("login: denied")
-	// ErrBusy says that too many are logging in.
+	// ErrBusy says that too many are logging in, or guessing; the password was not tried.
 	ErrBusy = errors.New("login: too many are logging in")
 )
 
@@ -73,13 +78,15 @@ type Users struct {
 	o    Options
 	turn chan struct{} // held by whoever calculates an argon2
 
-	addresses, names *guard
+	clients, addresses, names *guard
+	// remembered has passwords that were right, wrong those that were not for a client, and
+	// welcome the clients that have logged in.
+	remembered, wrong, welcome memo
 
-	mu         sync.Mutex
-	seen       os.FileInfo // what was on disk when it was last read, well or badly; nil if nothing was
-	list       *list
-	secret     [sha256.Size]byte // the key of what is remembered
-	remembered map[[sha256.Size]byte]struct{}
+	mu     sync.Mutex
+	seen   os.FileInfo // what was on disk when it was last read, well or badly; nil if nothing was
+	list   *list
+	secret [sha256.Size]byte // the key of what is remembered
 
 	union atomic.Pointer[union]
 }
@@ -93,8 +100,10 @@ func Open(file string, o Options) (*Users, error) {
 		o.Now = time.Now
 	}
 	u := &Users{
-		file: file, o: o, turn: make(chan struct{}, 1), list: &list{}, remembered: map[[sha256.Size]byte]struct{}{},
-		addresses: newGuard(freeAddressFailures, maxAddressDelay), names: newGuard(freeNameFailures, maxNameDelay),
+		file: file, o: o, turn: make(chan struct{}, 1), list: &list{},
+		clients:   newGuard(freeClientFailures, maxClientDelay, o.Now),
+		addresses: newGuard(freeSharedFailures, maxSharedDelay, o.Now),
+		names:     newGuard(freeSharedFailures, maxSharedDelay, o.Now),
 	}
 	_, _ = rand.Read(u.secret[:]) // Never fails; see crypto/rand.
 	u.seen, _ = os.Stat(file)
@@ -138,47 +147,81 @@ func same(a, b os.FileInfo) bool {
 // Password returns the user of that name and password. address is where the attempt comes from: HOST or HOST:PORT. The
 // error is ErrDenied or ErrBusy.
 func (u *Users) Password(name string, password []byte, address string) (User, error) {
-	address = addressKey(address)
-	if len(name) > MaxNameBytes || len(password) > MaxPasswordBytes || !u.mayTry(name, address) {
-		return User{}, ErrDenied
-	}
-	entry, known := u.current().passwords[name]
-	key := u.memory(name, password, entry)
-	if known && u.remembers(key) {
-		return entry.User, nil
-	}
-	wait := time.NewTimer(MaxHashWait)
-	defer wait.Stop()
-	select {
-	case u.turn <- struct{}{}:
-		defer func() { <-u.turn }()
-	case <-wait.C:
-		return User{}, ErrBusy
-	}
-	// Whoever was before may have failed at the same name: nobody gets more tries by making them at once.
-	if !u.mayTry(name, address) {
-		return User{}, ErrDenied
-	}
-	hash := entry.hash
-	if !known {
-		hash = nobody // Takes as long, so that it can't be told whether there is such a user.
-	}
-	if right := hash.matches(password); !right || !known {
-		now := u.o.Now()
-		u.addresses.failed(address, now)
-		u.names.failed(name, now)
-		u.o.Logger.Warn("a login was refused", "user", name, "address", address)
-		return User{}, ErrDenied
-	}
-	u.names.forget(name)
-	// The address is not forgiven: it could have an account of its own to log in to between guesses at others.
-	u.remember(key)
-	return entry.User, nil
+	return u.ApplicationPassword(name, password, "", address)
 }
 
-func (u *Users) mayTry(name, address string) bool {
-	now := u.o.Now()
-	return u.addresses.open(address, now) && u.names.open(name, now)
+// count is a key of a guard.
+type count struct {
+	*guard
+	key string
+}
+
+// ApplicationPassword is Password for a client that has proven to be a trusted application, which
+// the fingerprint of its certificate names. An empty one is no application.
+func (u *Users) ApplicationPassword(name string, password []byte, application, address string) (User, error) {
+	if len(name) > MaxNameBytes || len(password) > MaxPasswordBytes {
+		return User{}, ErrDenied
+	}
+	address = addressKey(address)
+	client := cmp.Or(application, address+" "+name)
+	entry := u.current().passwords[name]
+	if u.wrong.has(u.memory(client, name, password, entry)) {
+		return User{}, ErrDenied
+	}
+	counts := []count{{u.clients, client}}
+	if application == "" && !u.welcome.has(u.memory(client, name, nil, entry)) {
+		counts = append(counts, count{u.addresses, address}, count{u.names, name})
+	}
+	late := time.After(maxGuardWait)
+	for _, c := range counts {
+		leave := c.enter(c.key, late)
+		if leave == nil {
+			return User{}, ErrBusy
+		}
+		defer leave()
+	}
+	user, err := u.try(client, name, password)
+	// No good login is a pardon: a guesser could have an account of its own, or share the key.
+	if errors.Is(err, errWrong) {
+		for _, c := range counts {
+			c.failed(c.key)
+		}
+		u.o.Logger.Warn("a login was refused", "user", name, "address", address, "application", application)
+		return User{}, ErrDenied
+	}
+	return user, err
+}
+
+// errWrong is ErrDenied for a password that the client has not tried before.
+var errWrong = errors.New("login: wrong password")
+
+// try compares a password with that of the user as he is now, after whatever wait.
+func (u *Users) try(client, name string, password []byte) (User, error) {
+	entry, known := u.current().passwords[name]
+	right, wrong := u.memory("", name, password, entry), u.memory(client, name, password, entry)
+	if u.wrong.has(wrong) {
+		return User{}, ErrDenied
+	}
+	if !known || !u.remembered.has(right) {
+		select {
+		case u.turn <- struct{}{}:
+			defer func() { <-u.turn }()
+		case <-time.After(MaxHashWait):
+			return User{}, ErrBusy
+		}
+		hash := entry.hash
+		if !known {
+			hash = nobody // Takes as long, so that it can't be told whether there is such a user.
+		}
+		// Whoever had the turn before may have had the same password.
+		if matches := u.remembered.has(right) || hash.matches(password); !matches || !known {
+			u.wrong.add(wrong)
+			return User{}, errWrong
+		}
+		u.remembered.add(right)
+	}
+	u.welcome.add(u.memory(client, name, nil, entry))
+	return entry.User, nil
 }
 
 // Certificate returns the user of a certificate by its SHA-256 in lower-case hex. Whether the certificate itself is good is for others
@@ -188,29 +231,13 @@ func (u *Users) Certificate(fingerprint string) (User, bool) {
 	return user, ok
 }
 
-// memory is by what a password that was right is remembered. The hash is in it, so a password that was changed is forgotten.
-func (u *Users) memory(name string, password []byte, e passwordEntry) (key [sha256.Size]byte) {
+// memory is by what a password is remembered. The hash is in it, so a password that was changed is forgotten.
+func (u *Users) memory(client, name string, password []byte, e passwordEntry) (key [sha256.Size]byte) {
 	mac := hmac.New(sha256.New, u.secret[:])
-	for _, part := range [][]byte{[]byte(name), e.hash.salt, e.hash.key, password} {
+	for _, part := range [][]byte{[]byte(client), []byte(name), e.hash.salt, e.hash.key, password} {
 		sum := sha256.Sum256(part) // Of equal length, so that no two lists of parts look the same.
 		mac.Write(sum[:])
 	}
 	mac.Sum(key[:0])
 	return key
-}
-
-func (u *Users) remembers(key [sha256.Size]byte) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	_, ok := u.remembered[key]
-	return ok
-}
-
-func (u *Users) remember(key [sha256.Size]byte) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if len(u.remembered) >= maxRemembered {
-		clear(u.remembered)
-	}
-	u.remembered[key] = struct{}{}
 }

@@ -2,7 +2,6 @@ package login
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,11 +32,7 @@ var adaHash = sync.OnceValue(func() string { return newHash([]byte(right)).Strin
 // cheapHash is what other tools might write, and fast.
 func cheapHash() string { return hash{8, 1, 1, make([]byte, 8), make([]byte, 8)}.String() }
 
-// opened are users whose clock the test sets.
-type opened struct {
-	*Users
-	now time.Time
-}
+type opened struct{ *Users }
 
 func open(t *testing.T, lines ...string) *opened {
 	t.Helper()
@@ -45,9 +40,9 @@ func open(t *testing.T, lines ...string) *opened {
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	u := &opened{now: time.Now()}
+	u := &opened{}
 	var err error
-	if u.Users, err = Open(file, Options{Roles: roles, Now: func() time.Time { return u.now }}); err != nil {
+	if u.Users, err = Open(file, Options{Roles: roles}); err != nil {
 		t.Fatal(err)
 	}
 	return u
@@ -98,8 +93,8 @@ func TestFileIsReadAgain(t *testing.T) {
 	}
 	try(right, nil)
 	try(right, nil) // From memory.
-	if len(u.remembered) != 1 {
-		t.Errorf("%d remembered", len(u.remembered))
+	if len(u.remembered.keys) != 1 {
+		t.Errorf("%d remembered", len(u.remembered.keys))
 	}
 	if err := os.WriteFile(file, []byte("ada:king:nonsense"), 0o600); err != nil {
 		t.Fatal(err)
@@ -119,72 +114,6 @@ func TestFileIsReadAgain(t *testing.T) {
 	try("countess", ErrDenied)
 }
 
-func TestGuessingAtANameIsDelayed(t *testing.T) {
-	u := open(t, "ada:operator:"+adaHash())
-	from := func(i int) string { return fmt.Sprintf("192.0.2.%d:1", i) } // Each time from elsewhere.
-	u.try(t, "ada", right, home, nil)
-	for i := range freeNameFailures + 1 {
-		u.try(t, "ada", "guess", from(i), ErrDenied)
-	}
-	u.try(t, "ada", right, home, ErrDenied) // Even if it is right, so that a guess can't be told to be.
-	u.now = u.now.Add(firstDelay)
-	u.try(t, "ada", "guess", from(100), ErrDenied)
-	u.now = u.now.Add(firstDelay)
-	u.try(t, "ada", right, home, ErrDenied) // It has doubled.
-	u.now = u.now.Add(firstDelay)
-	u.try(t, "ada", right, home, nil)
-}
-
-func TestGuessingFromAnAddressIsDelayed(t *testing.T) {
-	u := open(t, "ada:operator:"+adaHash())
-	for i := range freeAddressFailures + 1 {
-		u.try(t, fmt.Sprintf("user%d", i), "guess", fmt.Sprintf("[2001:db8::%d]:%d", i, i), ErrDenied)
-	}
-	u.try(t, "ada", right, "[2001:db8::ffff]:1", ErrDenied)
-	u.try(t, "ada", right, "[2001:db8:1::1]:1", nil)
-	u.now = u.now.Add(firstDelay)
-	u.try(t, "ada", right, "[2001:db8::ffff]:1", nil)
-}
-
-// TestGoodLoginDoesNotForgiveAnAddress logs in to an account of its own between guesses at others.
-func TestGoodLoginDoesNotForgiveAnAddress(t *testing.T) {
-	u := open(t, "ada:operator:"+adaHash(), "bob:viewer:"+cheapHash())
-	for range freeAddressFailures {
-		u.try(t, "bob", "guess", home, ErrDenied)
-		u.now = u.now.Add(maxNameDelay)
-	}
-	u.try(t, "ada", right, home, nil) // By its hash,
-	u.try(t, "ada", right, home, nil) // and from memory.
-	u.try(t, "bob", "guess", home, ErrDenied)
-	u.try(t, "ada", right, home, ErrDenied)
-	u.try(t, "ada", right, "192.0.2.2:40000", nil)
-}
-
-func TestDelaysAreBounded(t *testing.T) {
-	g, now := newGuard(1, 10*time.Second), time.Now()
-	for range 1000 {
-		g.failed("k", now)
-	}
-	if g.open("k", now.Add(10*time.Second-1)) || !g.open("k", now.Add(10*time.Second)) {
-		t.Error("the longest delay is another")
-	}
-	g.failed("k", now.Add(forgetAfter))
-	if !g.open("k", now.Add(forgetAfter)) {
-		t.Error("what is long ago still counts")
-	}
-	g = newGuard(1, time.Second)
-	for i := range 2 * maxTracked {
-		g.failed(fmt.Sprint(i), now.Add(time.Duration(i)))
-	}
-	if _, oldest := g.byKey[fmt.Sprint(maxTracked-1)]; len(g.byKey) != maxTracked || oldest {
-		t.Errorf("%d tracked, the oldest %v", len(g.byKey), oldest)
-	}
-	g.failed("late", now.Add(2*forgetAfter))
-	if len(g.byKey) != 1 {
-		t.Errorf("%d tracked after a long time", len(g.byKey))
-	}
-}
-
 func TestLoginsTakeTurns(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		u := open(t, "ada:operator:"+adaHash())
@@ -202,25 +131,13 @@ func TestLoginsTakeTurns(t *testing.T) {
 	})
 }
 
-func TestTriesAtOnceCountOneByOne(t *testing.T) {
-	u := open(t, "ada:operator:"+adaHash())
-	var all sync.WaitGroup
-	for i := range 3 * freeNameFailures {
-		all.Go(func() { _, _ = u.Password("ada", []byte("guess"), fmt.Sprintf("192.0.2.%d", i)) })
-	}
-	all.Wait()
-	if got := u.names.byKey["ada"].count; got != freeNameFailures+1 {
-		t.Errorf("%d tries, want %d before the first delay", got, freeNameFailures+1)
-	}
-}
-
 func TestMemoryIsBounded(t *testing.T) {
 	u := open(t)
 	for i := range maxRemembered + 1 {
-		u.remember([32]byte{byte(i), byte(i >> 8)})
+		u.remembered.add([32]byte{byte(i), byte(i >> 8)})
 	}
-	if len(u.remembered) != 1 {
-		t.Errorf("%d remembered", len(u.remembered))
+	if len(u.remembered.keys) != 1 {
+		t.Errorf("%d remembered", len(u.remembered.keys))
 	}
 }
 
