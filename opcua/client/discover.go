@@ -3,13 +3,13 @@ package client
 import (
 	"context"
 	"crypto/sha1"
-	"crypto/x509"
 	"encoding/hex"
 	"strings"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/opcua/appcert"
 	"quorate/opcua/session"
 )
 
@@ -90,7 +90,7 @@ func discoveredEndpoint(e *ua.EndpointDescription) DiscoveredEndpoint {
 	if len(e.ServerCertificate) > 0 {
 		sum := sha1.Sum(e.ServerCertificate) // As Part 6 §6.7.2.3 has it: it names a certificate, and proves nothing.
 		found.Thumbprint = hex.EncodeToString(sum[:])
-		if certificate, err := x509.ParseCertificate(e.ServerCertificate); err == nil {
+		if certificate, err := appcert.Parse(e.ServerCertificate); err == nil {
 			found.NotAfter = &certificate.NotAfter
 		}
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/appcert"
 )
 
 // A certificate that is trusted may still be another server's: an authority signs many, and anybody
@@ -88,10 +90,8 @@ func (o Options) match(endpointURL string, e *ua.EndpointDescription) error {
 	if !namesHost(leaf, u.Hostname()) {
 		return mismatch(ua.StatusBadCertificateHostNameInvalid, "the server's certificate is for the hosts %q, not for %q", hostsOf(leaf), u.Hostname())
 	}
-	// The certificate's URIs have been through this parser, which respells some.
-	parsed, err := url.Parse(described)
-	if err != nil || !slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool { return u.String() == parsed.String() }) {
-		return mismatch(ua.StatusBadCertificateURIInvalid, "the server calls itself %q, and its certificate is for %q", described, leaf.URIs)
+	if uris := appcert.URIs(leaf); !slices.Contains(uris, described) {
+		return mismatch(ua.StatusBadCertificateURIInvalid, "the server calls itself %q, and its certificate is for %q", described, uris)
 	}
 	return nil
 }
@@ -103,11 +103,12 @@ func applicationURI(e *ua.EndpointDescription) string {
 	return e.Server.ApplicationURI
 }
 
-// leafOf returns the first certificate of a chain.
+// leafOf returns the first certificate of a server's chain. It is as strict as crypto/x509, with
+// which gopcua will read the same bytes.
 func leafOf(chain []byte) (*x509.Certificate, error) {
 	certificates, err := x509.ParseCertificates(chain)
 	if err != nil {
-		return nil, fmt.Errorf("the server's certificate can't be read: %w", err)
+		return nil, fmt.Errorf("the server's certificate can't be read (%w): give the server a new one", err)
 	}
 	if len(certificates) == 0 {
 		return nil, errors.New("the server shows no certificate")

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +9,8 @@ import (
 	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
 	"github.com/gopcua/opcua/uasc"
+
+	"quorate/opcua/appcert"
 )
 
 // Security policies that can be asked for.
@@ -58,7 +59,7 @@ func (o Options) check() error {
 	if o.User != "" {
 		return errors.New("user: a name and a certificate are two ways to log in, and only one can be used")
 	}
-	certificate, err := x509.ParseCertificate(o.UserCertificate)
+	certificate, err := appcert.Parse(o.UserCertificate)
 	if err != nil {
 		return fmt.Errorf("user certificate: %w", err)
 	}
@@ -132,7 +133,15 @@ func (o Options) channel(e *ua.EndpointDescription) ([]opcua.Option, error) {
 	if len(o.Certificate) == 0 || o.Key == nil {
 		return nil, errors.New("certificate: an endpoint with security needs a certificate and its key")
 	}
-	return append(options, opcua.Certificate(o.Certificate), opcua.PrivateKey(o.Key)), nil
+	if _, err := appcert.ParseChain(o.Certificate); err != nil {
+		return nil, fmt.Errorf("certificate: %w", err)
+	}
+	own := func(c *opcua.Config) error {
+		// The option sets the certificate, and then parses it strictly for a URI that is not needed.
+		_ = opcua.Certificate(o.Certificate)(c)
+		return nil
+	}
+	return append(options, own, opcua.PrivateKey(o.Key)), nil
 }
 
 // login gives what the session itself says, under the token policy of the endpoint.
@@ -151,12 +160,12 @@ func (o Options) login(e *ua.EndpointDescription) (*uasc.SessionConfig, error) {
 	}
 	if len(o.Certificate) > 0 {
 		// The URI must be the certificate's (Part 4 §5.7.2.2).
-		certificate, err := x509.ParseCertificate(o.Certificate)
+		certificate, err := appcert.Parse(o.Certificate)
 		if err != nil {
 			return nil, fmt.Errorf("certificate: %w", err)
 		}
-		if len(certificate.URIs) > 0 {
-			cfg.ClientDescription.ApplicationURI = certificate.URIs[0].String()
+		if uri := appcert.URI(certificate); uri != "" {
+			cfg.ClientDescription.ApplicationURI = uri
 		}
 	}
 	switch {
