@@ -303,15 +303,7 @@ func (e *Endpoint) Serve(l net.Listener) error { return e.server.Serve(l) }
 func (e *Endpoint) Shutdown(ctx context.Context) error {
 	if e.ending.CompareAndSwap(nil, &ending{at: e.cfg.Now().Add(e.cfg.ShutdownNotice), reason: "The member is stopping."}) {
 		e.levelMoved()
-		e.space.Changed(endingKeys...)
-		if e.cfg.ShutdownNotice > 0 {
-			notice := time.NewTimer(e.cfg.ShutdownNotice)
-			select {
-			case <-notice.C:
-			case <-ctx.Done():
-				notice.Stop()
-			}
-		}
+		e.announceEnd(ctx)
 	}
 	e.moved()
 	e.cancel()

@@ -1,6 +1,7 @@
 package endpoint
 
 import (
+	"context"
 	"math"
 	"runtime/debug"
 	"time"
@@ -34,7 +35,7 @@ func (e *Endpoint) statusNodes(b *builder) {
 	b.constant(id.Server_ServerStatus_StartTime, e.start)
 	b.override(id.Server_ServerStatus_CurrentTime, func(ctx space.ReadContext) *ua.DataValue { return good(ctx, ctx.Now) }, sampled(clockSampling))
 	b.override(id.Server_ServerStatus_State, func(ctx space.ReadContext) *ua.DataValue { return good(ctx, int32(e.state())) })
-	b.override(id.Server_ServerStatus_SecondsTillShutdown, e.secondsTillShutdown, sampled(1000))
+	b.override(id.Server_ServerStatus_SecondsTillShutdown, e.secondsTillShutdown)
 	b.override(id.Server_ServerStatus_ShutdownReason, func(ctx space.ReadContext) *ua.DataValue {
 		return good(ctx, e.shutdownReason())
 	})
@@ -49,8 +50,25 @@ func (e *Endpoint) statusNodes(b *builder) {
 
 // endingKeys are told of when the server is about to stop.
 var endingKeys = []space.Key{
-	standard(id.Server_ServerStatus), standard(id.Server_ServerStatus_State), standard(id.Server_ServerStatus_SecondsTillShutdown),
+	standard(id.Server_ServerStatus_State), standard(id.Server_ServerStatus_SecondsTillShutdown),
 	standard(id.Server_ServerStatus_ShutdownReason), standard(redundantServerArray),
+}
+
+// announceEnd pushes the end, and then each second that is left of the notice. A sample could miss
+// a notice that is as short as its interval.
+func (e *Endpoint) announceEnd(ctx context.Context) {
+	e.space.Changed(endingKeys...)
+	for left := e.cfg.ShutdownNotice; left > 0 && ctx.Err() == nil; {
+		step := (left-1)%time.Second + 1
+		timer := time.NewTimer(step)
+		select {
+		case <-timer.C:
+			left -= step
+			e.space.Changed(standard(id.Server_ServerStatus_SecondsTillShutdown))
+		case <-ctx.Done():
+			timer.Stop()
+		}
+	}
 }
 
 // state is the ServerState (Part 5 §12.6).
