@@ -170,20 +170,15 @@ func (s *Settings) checkOriginDirectories(f *findings) {
 func clashOf(names []string, own []ownPath) string {
 	for _, o := range own {
 		for _, name := range names {
-			if isWithin(o.path, name) {
+			if drivers.Holds(name, o.path) {
 				return fmt.Sprintf("contains %s (%s)", o.what, o.path)
 			}
-			if isWithin(name, o.path) {
+			if drivers.Holds(o.path, name) {
 				return fmt.Sprintf("lies in %s (%s)", o.what, o.path)
 			}
 		}
 	}
 	return ""
-}
-
-func isWithin(path, dir string) bool {
-	relative, err := filepath.Rel(dir, path)
-	return err == nil && filepath.IsLocal(relative)
 }
 
 // ownPath is a file or directory that no origin may reach.
@@ -222,26 +217,15 @@ func spellings(path string) []string {
 	if err != nil {
 		return []string{path}
 	}
-	all := []string{absolute, filepath.Join(resolved(filepath.Dir(absolute)), filepath.Base(absolute)), resolved(absolute)}
+	all := []string{absolute, filepath.Join(drivers.Resolve(filepath.Dir(absolute)), filepath.Base(absolute)), drivers.Resolve(absolute)}
 	// After a link, .. leads elsewhere than Abs takes it to.
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		if target, err = filepath.Abs(target); err == nil {
-			all = append(all, resolved(target))
+			all = append(all, drivers.Resolve(target))
 		}
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
-}
-
-// resolved resolves the links of as much of an absolute path as exists.
-func resolved(path string) string {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		return target
-	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(resolved(parent), filepath.Base(path))
-	}
-	return path
 }
 
 // opener opens origins within what the settings allow.

@@ -43,7 +43,7 @@ func (o *Opener) guard(field, path string) (*guard, error) {
 		return nil, err
 	}
 	for _, dir := range g.directories {
-		if holds(dir, g.path) {
+		if Holds(dir, g.path) {
 			g.named = append(g.named, dir)
 		}
 	}
@@ -70,14 +70,14 @@ func absolute(paths []string) (all []string, err error) {
 	return all, nil
 }
 
-// holds says whether a path is a directory or lies in it, by their names alone.
-func holds(dir, path string) bool {
+// Holds says whether a path is a directory or lies in it, by their names alone.
+func Holds(dir, path string) bool {
 	relative, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(relative)
 }
 
 func apart(path string, forbidden []string) error {
-	overlaps := func(other string) bool { return holds(other, path) || holds(path, other) }
+	overlaps := func(other string) bool { return Holds(other, path) || Holds(path, other) }
 	switch {
 	case slices.ContainsFunc(system, overlaps):
 		return errors.New("it holds or lies in /proc, /sys or /dev, which no setting allows: give the origin a directory of its own")
@@ -90,26 +90,26 @@ func apart(path string, forbidden []string) error {
 
 // Root implements folder.Guard.
 func (g *guard) Root(root string) error {
-	allowed := slices.ContainsFunc(g.directories, func(dir string) bool { return holds(dir, root) }) ||
-		slices.ContainsFunc(g.named, func(dir string) bool { return holds(resolve(dir), root) })
+	allowed := slices.ContainsFunc(g.directories, func(dir string) bool { return Holds(dir, root) }) ||
+		slices.ContainsFunc(g.named, func(dir string) bool { return Holds(Resolve(dir), root) })
 	if !allowed {
 		return errors.New("a link leads it out of the directories that this member allows: " +
 			"add where it leads to the member's setting origins.directories")
 	}
 	forbidden := slices.Clone(g.forbidden)
 	for _, path := range g.forbidden {
-		forbidden = append(forbidden, resolve(path))
+		forbidden = append(forbidden, Resolve(path))
 	}
 	return apart(root, forbidden)
 }
 
-// resolve follows the links of as much of a path as exists.
-func resolve(path string) string {
+// Resolve follows the links of as much of a path as exists.
+func Resolve(path string) string {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		return resolved
 	}
 	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(resolve(parent), filepath.Base(path))
+		return filepath.Join(Resolve(parent), filepath.Base(path))
 	}
 	return path
 }
