@@ -30,24 +30,13 @@ func (s *session) Stat(ctx context.Context, name string) (driver.Entry, error) {
 		}
 		return describe(info)
 	}
-	entry, at := driver.Entry{Directory: true}, ""
-	for element := range strings.SplitSeq(name, "/") {
-		if err := ctx.Err(); err != nil {
-			return driver.Entry{}, err
-		}
-		if !entry.Directory {
-			return driver.Entry{}, fmt.Errorf("%w: %q is no directory", driver.ErrNotFound, at)
-		}
-		at = driver.Join(at, element)
+	return pool.StatEach(ctx, name, func(at string) (driver.Entry, error) {
 		info, err := s.client.Lstat(path.Join(s.root, at))
 		if err != nil {
 			return driver.Entry{}, classify(err, at)
 		}
-		if entry, err = s.follow(at, info); err != nil {
-			return driver.Entry{}, err
-		}
-	}
-	return entry, nil
+		return s.follow(at, info)
+	})
 }
 
 // follow describes a file, or what it leads to if it is a link that stays under the root.

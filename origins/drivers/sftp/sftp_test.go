@@ -176,8 +176,8 @@ func TestPassword(t *testing.T) {
 
 func TestLinksAreDeniedWhereTheServerResolvesNone(t *testing.T) {
 	dir := holding(t, "outside/key", "private")
-	must(t, errors.Join(os.Mkdir(dir+"/root", 0o755), os.Symlink("../outside", dir+"/root/link")))
-	d := open(t, serve(t, dir+"/root", byPassword()), "hunter2")
+	must(t, errors.Join(os.Mkdir(dir+"/served", 0o755), os.Symlink("../outside", dir+"/served/link")))
+	d := open(t, serve(t, dir+"/served", byPassword()), "hunter2")
 	_, err := drivertest.ReadFile(t, d, "link/key")
 	drivertest.Fails(t, err, driver.ErrDenied, "link")
 	drivertest.Lists(t, d, "")

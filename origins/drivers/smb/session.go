@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"strconv"
-	"strings"
 	"sync"
 
 	smb2 "github.com/cloudsoda/go-smb2"
@@ -40,24 +39,13 @@ func (s *session) Stat(ctx context.Context, name string) (driver.Entry, error) {
 		}
 		return describe(info)
 	}
-	entry, at := driver.Entry{Directory: true}, ""
-	for element := range strings.SplitSeq(name, "/") {
-		if err := ctx.Err(); err != nil {
-			return driver.Entry{}, err
-		}
-		if !entry.Directory {
-			return driver.Entry{}, fmt.Errorf("%w: %q is no directory", driver.ErrNotFound, at)
-		}
-		at = driver.Join(at, element)
+	return pool.StatEach(ctx, name, func(at string) (driver.Entry, error) {
 		info, err := s.share.Lstat(driver.Join(s.root, at))
 		if err != nil {
 			return driver.Entry{}, classify(err, at)
 		}
-		if entry, err = describe(info); err != nil {
-			return driver.Entry{}, err
-		}
-	}
-	return entry, nil
+		return describe(info)
+	})
 }
 
 func describe(info fs.FileInfo) (driver.Entry, error) {
