@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"quorate/origins/cache"
@@ -84,12 +85,18 @@ func (w *filler) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (r replica) wholeInCache() bool {
-	key := r.chunksKey()
-	for index := range r.chunkCount() {
-		if !r.tree.config.Cache.HasChunk(key, index) {
-			return false
+// firstUncached returns the first chunk from first to last that is cached under none of the replicas.
+func firstUncached(first, last int64, replicas ...replica) (index int64, found bool) {
+	for index = first; index <= last; index++ {
+		if !slices.ContainsFunc(replicas, func(r replica) bool { return r.tree.config.Cache.HasChunk(r.chunksKey(), index) }) {
+			return index, true
 		}
 	}
-	return true
+	return 0, false
+}
+
+// wholeInCache says whether each chunk of the replica's version is cached under one of those given.
+func (r replica) wholeInCache(under ...replica) bool {
+	_, missing := firstUncached(0, r.chunkCount()-1, under...)
+	return !missing
 }

@@ -169,23 +169,12 @@ func (f *File) completeStale(ctx context.Context, first, last int64) error {
 	if !f.info.GetStale() {
 		return nil
 	}
-	known := f.knownReplicas(f.version)
-	for index := first; index <= last; index++ {
-		if !hasChunk(known, index) {
-			_, err := f.fetch(ctx, index, index)
-			return err
-		}
+	index, missing := firstUncached(first, last, f.knownReplicas(f.version)...)
+	if !missing {
+		return nil
 	}
-	return nil
-}
-
-func hasChunk(replicas []replica, index int64) bool {
-	for _, r := range replicas {
-		if r.tree.config.Cache.HasChunk(r.chunksKey(), index) {
-			return true
-		}
-	}
-	return false
+	_, err := f.fetch(ctx, index, index)
+	return err
 }
 
 // piece returns the bytes from..to of a chunk.

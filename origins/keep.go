@@ -97,15 +97,7 @@ func (k *keeping) file(path string) error {
 	if err != nil {
 		return err
 	}
-	whole := func() bool {
-		known := f.knownReplicas(f.version)
-		for index := range f.current.chunkCount() {
-			if !hasChunk(known, index) {
-				return false
-			}
-		}
-		return true
-	}
+	whole := func() bool { return f.current.wholeInCache(f.knownReplicas(f.version)...) }
 	switch {
 	case whole():
 	case !f.current.settled():

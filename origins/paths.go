@@ -49,6 +49,9 @@ func fold(name string) string {
 	return strings.ToLower(strings.ToUpper(norm.NFC.String(name)))
 }
 
+// PinKey returns the key of an absolute path among the pins, which all its spellings share.
+func PinKey(path string) string { return fold(path) }
+
 func isASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] >= utf8.RuneSelf {

@@ -260,7 +260,7 @@ func (q *query) staleCopy(ctx context.Context, v *view, silent []replica) (best 
 			why = "stale copies are refused"
 		case v.tooStale(q.path, ageOf(r.Seen)):
 			why = fmt.Sprintf("the last answer is %v old, which is beyond maxStale", ageOf(r.Seen).Round(time.Second))
-		case q.pin != "" && !r.Directory && r.knownDigest() == nil && !r.wholeInCache():
+		case q.pin != "" && !r.Directory && r.knownDigest() == nil && !r.wholeInCache(r):
 			why = "no copy is known to have the pinned digest"
 		case q.acceptStale(ctx, r) && (best.origin == nil || q.betterStale(r, best)):
 			best = r

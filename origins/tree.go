@@ -42,7 +42,7 @@ type Registry struct {
 	// Origins have their defaults filled in.
 	Origins  []*quoratev1.Origin
 	Subtrees []*quoratev1.Subtree
-	// Pin returns the pinned SHA-256 of an absolute path in folded case, or "". It may be nil.
+	// Pin returns the pinned SHA-256 by its PinKey, or "". It may be nil.
 	Pin func(path string) string
 }
 
@@ -249,7 +249,7 @@ func (v *view) pin(path string) string {
 	if v.Pin == nil {
 		return ""
 	}
-	return v.Pin("/" + fold(path))
+	return v.Pin(PinKey("/" + path))
 }
 
 // tooStale says whether a copy of that age is beyond the maxStale of the nearest subtree.

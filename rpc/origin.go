@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"quorate/fsm"
+	"quorate/origins"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -152,7 +153,7 @@ func (o *originService) PinFile(ctx context.Context, request *quoratev1.PinFileR
 	path := norm.NFC.String(request.GetPath())
 	header, err := o.change(ctx, request.GetRequestId(), &logv1.Command{Body: &logv1.Command_PinFile{PinFile: &logv1.PinFile{
 		Pin: &quoratev1.Pin{Path: path, Sha256: strings.ToLower(request.GetSha256())},
-		Key: strings.ToLower(strings.ToUpper(path)),
+		Key: origins.PinKey(path),
 	}}})
 	if err != nil {
 		return nil, err
