@@ -1,11 +1,13 @@
 package testkit
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 )
 
@@ -50,13 +52,25 @@ func ReservePorts() (base int, reservation io.Closer, err error) {
 
 func checkFree(base int) error {
 	for port := base + 1; port < base+PortBlock; port++ {
-		l, err := listen(port)
-		if err != nil {
-			return err
+		if err := probe(port); err != nil {
+			return fmt.Errorf("port %d: %w", port, err)
 		}
-		l.Close()
 	}
 	return nil
+}
+
+// probe binds a port and does not listen. A process that is being started has a copy of every socket
+// for a moment, and that of a listener would keep the port's next user out.
+func probe(port int) error {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	syscall.CloseOnExec(fd)
+	if err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err == nil {
+		err = syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
+	}
+	return errors.Join(err, syscall.Close(fd))
 }
 
 func listen(port int) (io.Closer, error) { return net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)) }
