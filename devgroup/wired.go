@@ -33,8 +33,8 @@ const wiredMembers = 3
 // StartWired starts such a group with no topology. Its wires have ports between those of the members: those of raft +4+i, of health +14+i, of OPC UA
 // +24+i. Settings are
 // those of a dev member with those of the options, by their keys; a value is text, or what JSON makes of it.
-func StartWired(ctx context.Context, o Options, settings map[string]any) (w *Wired, err error) {
-	w = &Wired{Group: &Group{options: o, restarted: make(map[string]*exec.Cmd)}, Raft: map[string]*Wire{}, OPCUA: map[string]*Wire{}, Health: map[string]*Health{}}
+func StartWired(ctx context.Context, o Options, settings map[string]any) (_ *Wired, err error) {
+	w := &Wired{Group: &Group{options: o, restarted: make(map[string]*exec.Cmd)}, Raft: map[string]*Wire{}, OPCUA: map[string]*Wire{}, Health: map[string]*Health{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, w.Stop())
