@@ -291,7 +291,8 @@ func alone(t testing.TB, n resource, ops []history.Op) Verdict {
 		}
 	}
 	n.own = nil
-	v, err := n.check("p", calls, &facts{}, time.Minute)
+	// MaxWorlds bounds the work. A time limit that could be reached would judge the machine.
+	v, err := n.check("p", calls, &facts{}, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
