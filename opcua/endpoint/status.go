@@ -58,6 +58,7 @@ var endingKeys = []space.Key{
 // a notice that is as short as its interval.
 func (e *Endpoint) announceEnd(ctx context.Context) {
 	e.space.Changed(endingKeys...)
+	e.server.Announce(standard(id.Server_ServerStatus)) // It has the clock in it, and so is sampled.
 	for left := e.cfg.ShutdownNotice; left > 0 && ctx.Err() == nil; {
 		step := (left-1)%time.Second + 1
 		timer := time.NewTimer(step)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/space"
 )
 
 // The sampling interval (Part 4 §5.13.1.2): an item's values come no closer together than it.
@@ -89,4 +91,32 @@ func (w *watch) correct(it *item) {
 		}
 		it.reference, it.behind, it.notBefore = w.last, false, w.hub.engine.schedule.now()+it.interval
 	}
+}
+
+// Announce gives every item that monitors the value of a node its present value, whatever the
+// item's interval. It is for the last news of a server, for which the next sample may be too late.
+func (s *Server) Announce(node space.Key) {
+	for w := range s.services.engine.hub.watchesOf(node) {
+		w.refresh() // A sample that is under way may be from before the news.
+		w.mu.Lock()
+		for _, it := range w.items {
+			it.fresh = true
+		}
+		w.fresh = len(w.items)
+		w.mu.Unlock()
+		w.refresh()
+	}
+}
+
+// watchesOf returns the watches of a node's value.
+func (h *hub) watchesOf(node space.Key) joined {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	watches := joined{}
+	for key, w := range h.watches {
+		if key.node == node && key.attribute == ua.AttributeIDValue {
+			watches[w] = struct{}{}
+		}
+	}
+	return watches
 }
