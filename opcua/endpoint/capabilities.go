@@ -18,10 +18,8 @@ var unsupported = keys(
 	id.Server_ServerRedundancy_CurrentServerID, // Only TransparentRedundancyType has it.
 	id.Server_URIsVersion, id.Server_LocalTime, id.Server_SetSubscriptionDurable,
 	id.Server_ServerRedundancy_ServerNetworkGroups, id.ServerConfiguration, id.PublishSubscribe,
-	id.Dictionaries, id.Resources, id.Server_ServerCapabilities_RoleSet, id.HistoryServerCapabilities,
+	id.Dictionaries, id.Resources, id.HistoryServerCapabilities,
 	id.DataSetClasses, id.Aliases, id.Server_ServerDiagnostics_SamplingIntervalDiagnosticsArray,
-	id.OPCUANamespaceMetadata_DefaultRolePermissions, id.OPCUANamespaceMetadata_DefaultUserRolePermissions,
-	id.OPCUANamespaceMetadata_DefaultAccessRestrictions,
 	id.Server_ServerCapabilities_ConformanceUnits,
 	id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryReadData, id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryReadEvents,
 	id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryUpdateData, id.Server_ServerCapabilities_OperationLimits_MaxNodesPerHistoryUpdateEvents,

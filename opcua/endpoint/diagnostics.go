@@ -14,7 +14,10 @@ func (e *Endpoint) diagnosticNodes() error {
 		b.constant(id.Server_ServerDiagnostics_EnabledFlag, true)
 		for node, value := range e.server.Diagnostics() {
 			change := []func(*space.Node){sampled(float64(server.DiagnosticsInterval.Milliseconds()))}
-			if node == id.Server_ServerDiagnostics_SessionsDiagnosticsSummary_SessionSecurityDiagnosticsArray {
+			switch node { // The arrays tell of other users' clients (Part 5 §6.3.4).
+			case id.Server_ServerDiagnostics_SessionsDiagnosticsSummary_SessionDiagnosticsArray,
+				id.Server_ServerDiagnostics_SessionsDiagnosticsSummary_SessionSecurityDiagnosticsArray,
+				id.Server_ServerDiagnostics_SubscriptionDiagnosticsArray:
 				change = append(change, forAdministrators)
 			}
 			b.override(node, value, change...)

@@ -108,15 +108,19 @@ func TestUserAttributesFollowTheRole(t *testing.T) {
 		{id.Server_GetMonitoredItems, ua.AttributeIDUserExecutable, true, true},
 		{securityArray, ua.AttributeIDAccessLevel, byte(1), byte(1)},
 		{securityArray, ua.AttributeIDUserAccessLevel, byte(0), byte(1)},
-		{sessionArray, ua.AttributeIDUserAccessLevel, byte(1), byte(1)},
+		{sessionArray, ua.AttributeIDUserAccessLevel, byte(0), byte(1)},
+		{id.Server_ServerDiagnostics_SubscriptionDiagnosticsArray, ua.AttributeIDUserAccessLevel, byte(0), byte(1)},
+		{id.Server_ServerDiagnostics_ServerDiagnosticsSummary, ua.AttributeIDUserAccessLevel, byte(1), byte(1)},
 	} {
 		low, high := attributeOf(t, anybody, c.node, c.attribute).Value.Value(), attributeOf(t, ada, c.node, c.attribute).Value.Value()
 		if low != c.anybody || high != c.ada {
 			t.Errorf("%v of i=%d is %v and %v, want %v and %v", c.attribute, c.node, low, high, c.anybody, c.ada)
 		}
 	}
-	if v := attributeOf(t, anybody, securityArray, ua.AttributeIDValue); v.Status != ua.StatusBadUserAccessDenied {
-		t.Errorf("anybody reads the security of sessions: %v", v.Status)
+	for _, array := range []uint32{sessionArray, securityArray, id.Server_ServerDiagnostics_SubscriptionDiagnosticsArray} {
+		if v := attributeOf(t, anybody, array, ua.AttributeIDValue); v.Status != ua.StatusBadUserAccessDenied {
+			t.Errorf("anybody reads i=%d: %v", array, v.Status)
+		}
 	}
 	list := structures[*ua.SessionSecurityDiagnosticsDataType](t, attributeOf(t, ada, securityArray, ua.AttributeIDValue))
 	if len(list) != 2 || list[0].AuthenticationMechanism != "Anonymous" || list[1].AuthenticationMechanism != "UserName" ||
@@ -131,7 +135,7 @@ func TestMonitoredDiagnosticsFollowTheSessions(t *testing.T) {
 		t.Errorf("%v sessions, want 2", n)
 	}
 	notes, lists := make(chan *gopcua.PublishNotificationData, 100), make(chan *ua.DataValue, 100)
-	sub, err := anybody.Subscribe(within(t), &gopcua.SubscriptionParameters{Interval: 50 * time.Millisecond}, notes)
+	sub, err := ada.Subscribe(within(t), &gopcua.SubscriptionParameters{Interval: 50 * time.Millisecond}, notes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,11 +150,11 @@ func TestMonitoredDiagnosticsFollowTheSessions(t *testing.T) {
 				return false
 			}
 			list := structures[*ua.SessionDiagnosticsDataType](t, <-lists)
-			return len(list) == sessions && list[0].SessionName == "panel" && list[0].ReadCount.TotalCount > 0
+			return len(list) == sessions && (list[0].SessionName == "panel") == (sessions == 2) && list[0].ReadCount.TotalCount > 0
 		})
 	}
 	await(2)
-	if err := ada.Close(within(t)); err != nil {
+	if err := anybody.Close(within(t)); err != nil {
 		t.Fatal(err)
 	}
 	await(1)

@@ -265,7 +265,11 @@ func New(cfg Config) (*Endpoint, error) {
 
 // makeSpace makes the address space: the table in front, the collections, and the standard's nodes behind them.
 func (e *Endpoint) makeSpace() error {
-	standard, err := nodeset.New(nodeset.Options{Remove: e.cfg.unsupported()})
+	whole, err := nodeset.New(nodeset.Options{})
+	if err != nil {
+		return err
+	}
+	standard, err := nodeset.New(nodeset.Options{Remove: append(unusedOfRoles(whole), e.cfg.unsupported()...)})
 	if err != nil {
 		return err
 	}
@@ -281,11 +285,13 @@ func (e *Endpoint) makeSpace() error {
 	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, e.devices, e.origins, standard); err != nil {
 		return err
 	}
+	e.space = e.space.WithRoles(e.cfg.roles())
 	if err := e.table.Edit(func(edit *space.Edit) error {
 		b := &builder{edit: edit, standard: standard}
 		e.statusNodes(b)
 		e.redundancyNodes(b)
 		e.capabilityNodes(b)
+		e.roleNodes(b, standard)
 		e.stateNodes(b)
 		e.eventNodes(b)
 		return b.err

@@ -142,7 +142,10 @@ func (v fileObjects) Node(k space.Key) (*space.Node, bool) {
 	p := n.property
 	if p == nil {
 		name := baseName(n.path)
-		return &space.Node{Key: k, Class: ua.NodeClassObject, BrowseName: stateName(name), DisplayName: space.Text(name), TypeDefinition: standard(n.typ)}, true
+		return &space.Node{
+			Key: k, Class: ua.NodeClassObject, BrowseName: stateName(name), DisplayName: space.Text(name), TypeDefinition: standard(n.typ),
+			ThereFor: v.thereFor(n.path),
+		}, true
 	}
 	rank := space.RankScalar
 	if p.array {
@@ -152,6 +155,7 @@ func (v fileObjects) Node(k space.Key) (*space.Node, bool) {
 		Key: k, Class: ua.NodeClassVariable, BrowseName: ua.QualifiedName{NamespaceIndex: p.namespace, Name: p.name},
 		DisplayName: space.Text(p.name), Description: space.Text(p.description), TypeDefinition: standard(id.PropertyType),
 		DataType: standard(p.dataType), ValueRank: rank, AccessLevel: space.AccessCurrentRead, MinimumSamplingInterval: -1,
+		ThereFor: v.thereFor(n.path),
 		Value: func(ctx space.ReadContext) *ua.DataValue {
 			switch value := p.value(v.fileView, n.path, n.info).(type) {
 			case nil:

@@ -25,6 +25,7 @@ type fileView struct {
 	wait     func(func())
 	subtrees []string
 	known    map[string]foundFile
+	others   map[pki.Role]*fileView // the same request's, had it another role
 	status   ua.StatusCode
 	given    int64 // bytes, by the Reads of the request
 }
@@ -39,7 +40,11 @@ var unknownFile = foundFile{status: ua.StatusBadNodeIDUnknown}
 
 // View implements server.Visit.
 func (s *fileVisit) View(ctx context.Context, wait func(func())) server.View {
-	v := &fileView{fileVisit: s, ctx: ctx, wait: wait, known: map[string]foundFile{}}
+	return s.view(ctx, wait)
+}
+
+func (s *fileVisit) view(ctx context.Context, wait func(func())) *fileView {
+	v := &fileView{fileVisit: s, ctx: ctx, wait: wait, known: map[string]foundFile{}, others: map[pki.Role]*fileView{}}
 	for _, subtree := range s.branch.tree.Subtrees() {
 		if subtree.GetOpcua() && s.who != pki.RoleNone {
 			v.subtrees = append(v.subtrees, subtree.GetPath())
@@ -94,6 +99,24 @@ func (v *fileView) find(path string) *quoratev1.FileInfo {
 		v.note(found.status)
 	}
 	return found.info
+}
+
+// thereFor says whether a role finds a path that this view has found, by a view of that role.
+func (v *fileView) thereFor(path string) func(role uint8) bool {
+	return func(role uint8) bool {
+		who := roleOfUser(server.Identity{Role: server.Role(role)})
+		if who == v.who {
+			return true
+		}
+		if v.others[who] == nil {
+			v.others[who] = (&fileVisit{branch: v.branch, who: who}).view(v.ctx, v.wait)
+		}
+		found := v.others[who].look(path)
+		if found != unknownFile {
+			v.note(found.status)
+		}
+		return found.info != nil
+	}
 }
 
 func (v *fileView) look(path string) foundFile {

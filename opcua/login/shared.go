@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 )
 
 // Login is one way for a user to log in, as a line of the file has it: by a hash, which is a secret,
@@ -95,4 +96,18 @@ func (u *Users) current() *list {
 	}
 	u.union.Store(&union{own, shared, both})
 	return both
+}
+
+// Logins returns the logins that are in force, without their hashes: passwords by name, and then
+// certificates by fingerprint.
+func (u *Users) Logins() []Login {
+	l := u.current()
+	logins := make([]Login, 0, len(l.passwords)+len(l.certificates))
+	for _, name := range slices.Sorted(maps.Keys(l.passwords)) {
+		logins = append(logins, Login{User: l.passwords[name].User})
+	}
+	for _, fingerprint := range slices.Sorted(maps.Keys(l.certificates)) {
+		logins = append(logins, Login{User: l.certificates[fingerprint], Fingerprint: fingerprint})
+	}
+	return logins
 }

@@ -19,7 +19,7 @@ func (v *services) read(in scope, s *session, r *ua.ReadRequest) (ua.Response, u
 	if !validTimestamps(r.TimestampsToReturn) {
 		return nil, ua.StatusBadTimestampsToReturnInvalid
 	}
-	ctx := space.ReadContext{Now: v.engine.wall(), Role: uint8(s.role())}
+	ctx := space.ReadContext{Now: v.engine.wall(), Access: s.access()}
 	if len(r.NodesToRead) > 1 {
 		ctx.Shared = new(any)
 	}
@@ -53,7 +53,7 @@ func (v *services) write(in scope, s *session, r *ua.WriteRequest) (ua.Response,
 	if bound == nil {
 		return nil, ua.StatusBadSessionNotActivated
 	}
-	ctx := space.WriteContext{Now: v.engine.wall(), User: bound.identity}
+	ctx := space.WriteContext{Now: v.engine.wall(), User: bound.identity, Access: s.access()}
 	results := make([]ua.StatusCode, len(r.NodesToWrite))
 	for i, w := range r.NodesToWrite {
 		results[i] = in.status(in.space.Write(ctx, space.KeyOf(w.NodeID), w.AttributeID, w.IndexRange, w.Value))

@@ -119,7 +119,7 @@ var summaryParts = map[uint32]func(*summary) any{
 
 // Diagnostics returns the values of the variables of ServerDiagnostics, by their numbers in
 // namespace 0. Nobody tells of their changes. It is for whoever makes the nodes to keep
-// SessionSecurityDiagnosticsArray to administrators (space.Node.Role).
+// the arrays to administrators (space.Node.Role).
 func (s *Server) Diagnostics() map[uint32]space.ValueFunc { return s.services.diagnosticValues() }
 
 func (v *services) diagnosticValues() map[uint32]space.ValueFunc {

@@ -64,7 +64,7 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 	if read.DataEncoding != nil {
 		key.encoding = *read.DataEncoding
 	}
-	key.role = s.owner.Load().session.roleAt(e.space, key.node)
+	key.access = s.owner.Load().session.accessAt(e.space, key)
 	if status := e.probe(key); status != ua.StatusOK {
 		return nil, nil, status
 	}
@@ -315,7 +315,7 @@ func (e *engine) probe(key watchKey) ua.StatusCode {
 	if key.encoding != (ua.QualifiedName{}) {
 		enc = &key.encoding
 	}
-	e.space.Read(space.ReadContext{Now: e.wall(), Role: key.role}, &dv, key.node, key.attribute, key.indexRange, enc, key.timestamps)
+	e.space.Read(space.ReadContext{Now: e.wall(), Access: key.access}, &dv, key.node, key.attribute, key.indexRange, enc, key.timestamps)
 	switch dv.Status {
 	case ua.StatusBadNodeIDInvalid, ua.StatusBadNodeIDUnknown, ua.StatusBadAttributeIDInvalid, ua.StatusBadIndexRangeInvalid,
 		ua.StatusBadDataEncodingInvalid, ua.StatusBadDataEncodingUnsupported:

@@ -82,8 +82,9 @@ func (v *services) find(ctx context.Context, in scope, s *session, object, what 
 		return nil, ua.StatusBadMethodInvalid
 	case !n.Executable || fn == nil:
 		return nil, ua.StatusBadNotExecutable
-	case uint8(s.role()) < n.Role:
-		return nil, ua.StatusBadUserAccessDenied
+	}
+	if status := n.Check(s.access(), ua.PermissionTypeCall); status != ua.StatusOK {
+		return nil, status
 	}
 	return func(args []*ua.Variant) (outputs []*ua.Variant, status ua.StatusCode) {
 		if ctx.Err() != nil {

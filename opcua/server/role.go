@@ -14,13 +14,34 @@ func (s *session) role() Role {
 	return RoleViewer
 }
 
-// roleAt is the role by which a node is watched for the session. It is 0 for the nodes that are the
-// same to everybody, so that all users share their watches.
-func (s *session) roleAt(sp *space.Space, k space.Key) uint8 {
-	if n, ok := sp.Node(k); ok && n.Role > 0 {
-		return uint8(s.role())
+// access is who the session is to the address space.
+func (s *session) access() space.Access {
+	b := s.bound.Load()
+	if b == nil {
+		return space.Access{}
 	}
-	return 0
+	return space.Access{
+		Role: uint8(b.identity.Role), Named: b.named, OnlyRead: b.identity.OnlyRead,
+		Encrypted: b.ch.SecurityMode() == ua.MessageSecurityModeSignAndEncrypt,
+	}
+}
+
+// isNamed reports whether a user token that was accepted is another than the anonymous one.
+func isNamed(token *ua.ExtensionObject) bool {
+	if token == nil {
+		return false
+	}
+	kind, _, ok := tokenKind(token.Value)
+	return ok && kind != ua.UserTokenTypeAnonymous
+}
+
+// accessAt is as whom an attribute is watched for the session. It is anybody for what is the same to
+// everybody, so that all users share those watches.
+func (s *session) accessAt(sp *space.Space, key watchKey) space.Access {
+	if n, ok := sp.Node(key.node); ok && n.Differs(key.attribute) {
+		return s.access()
+	}
+	return space.Access{}
 }
 
 // userChanged has all items read as the session's new user (Part 4 §5.13.2.1).
@@ -38,11 +59,11 @@ func (s *subscription) followRole() {
 	watches := joined{}
 	owner := s.owner.Load().session
 	for _, it := range s.items {
-		if role := owner.roleAt(s.engine.space, it.read.node); role != it.read.role {
+		if access := owner.accessAt(s.engine.space, it.read); access != it.read.access {
 			mode := it.mode
 			s.engine.hub.leave(it, false)
 			s.setMode(it, ua.MonitoringModeDisabled, nil)
-			it.read.role = role
+			it.read.access = access
 			s.setMode(it, mode, watches)
 		}
 	}

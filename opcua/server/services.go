@@ -159,7 +159,7 @@ func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, 
 	case *ua.BrowseNextRequest:
 		return v.browseNext(in, s, r)
 	case *ua.TranslateBrowsePathsToNodeIDsRequest:
-		return v.translate(in, r)
+		return v.translate(in, s, r)
 	case *ua.RegisterNodesRequest:
 		return v.registerNodes(r)
 	case *ua.UnregisterNodesRequest:

@@ -64,6 +64,7 @@ type session struct {
 type binding struct {
 	ch       secureChannel
 	identity Identity
+	named    bool // the user is not anonymous
 }
 
 // sessions is the table of the sessions of a server. Its lock is a leaf but for channels' SetInUse.

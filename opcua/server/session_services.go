@@ -189,11 +189,12 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 	if old != nil && old.ch != ch && old.identity != identity {
 		return nil, ua.StatusBadIdentityTokenRejected // Part 4 §5.7.3.1: a new channel does not change the user.
 	}
-	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity})
+	named := isNamed(r.UserIdentityToken)
+	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity, named: named})
 	if !ok {
 		return nil, ua.StatusBadSessionClosed
 	}
-	if old != nil && old.identity != identity {
+	if old != nil && (old.identity != identity || old.named != named) {
 		v.errands.end(s) // What one user has opened is not the next one's.
 		s.pub.userChanged()
 	}

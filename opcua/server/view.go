@@ -127,7 +127,7 @@ func (s *session) page(in scope, k *continuation, budget *int) *ua.BrowseResult 
 	page := space.Page{More: true, Next: k.at}
 	status := ua.StatusOK
 	if *budget > 0 {
-		page, status = in.space.Browse(k.what, k.at, k.max)
+		page, status = in.space.For(s.access()).Browse(k.what, k.at, k.max)
 		if status = in.status(status); isBad(status) {
 			return &ua.BrowseResult{StatusCode: status}
 		}
@@ -143,14 +143,15 @@ func (s *session) page(in scope, k *continuation, budget *int) *ua.BrowseResult 
 	return result
 }
 
-func (v *services) translate(in scope, r *ua.TranslateBrowsePathsToNodeIDsRequest) (ua.Response, ua.StatusCode) {
+func (v *services) translate(in scope, s *session, r *ua.TranslateBrowsePathsToNodeIDsRequest) (ua.Response, ua.StatusCode) {
 	if status := v.engine.operations(len(r.BrowsePaths)); status != ua.StatusOK {
 		return nil, status
 	}
 	budget := v.limits.MaxScanPerCall
+	seen := in.space.For(s.access())
 	results := make([]*ua.BrowsePathResult, len(r.BrowsePaths))
 	for i, p := range r.BrowsePaths {
-		targets, status := in.space.TranslateWithin(space.KeyOf(p.StartingNode), p.RelativePath, &budget)
+		targets, status := seen.TranslateWithin(space.KeyOf(p.StartingNode), p.RelativePath, &budget)
 		if failure := in.status(ua.StatusOK); isBad(failure) {
 			targets, status = nil, failure
 		}

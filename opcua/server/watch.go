@@ -24,7 +24,7 @@ type watchKey struct {
 	timestamps ua.TimestampsToReturn
 	interval   time.Duration // of sampling; 0: every change
 	pushed     bool          // or never changing: it is not polled, and the interval is its items' alone
-	role       uint8         // of who reads, where the node asks for one
+	access     space.Access  // who reads, where that makes a difference
 }
 
 // hub has the watches of a server. A thousand sessions that monitor one node are one watch: the node is read once.
@@ -254,7 +254,7 @@ func (w *watch) sample() {
 	if w.key.encoding != (ua.QualifiedName{}) {
 		enc = &w.key.encoding
 	}
-	e.space.Read(space.ReadContext{Now: e.wall(), Role: w.key.role}, dv, w.key.node, w.key.attribute, w.key.indexRange, enc, w.key.timestamps)
+	e.space.Read(space.ReadContext{Now: e.wall(), Access: w.key.access}, dv, w.key.node, w.key.attribute, w.key.indexRange, enc, w.key.timestamps)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -31,14 +31,17 @@ type Page struct {
 
 // Browse returns at most max references of a node that fit the description (Part 4 §5.8.2), beginning at from. max is
 // reduced to MaxBrowseReferences; 0 means just that. A page with More may be short, even empty: no call looks at more
-// than MaxBrowseScan references. The status is OK, BadNodeIdUnknown, BadReferenceTypeIdInvalid or
-// BadBrowseDirectionInvalid.
+// than MaxBrowseScan references. The status is OK, BadNodeIdUnknown, BadReferenceTypeIdInvalid,
+// BadBrowseDirectionInvalid, or that of Node.Check.
 //
-// References to nodes that no source has, and all but the first of equal ones, are left out.
+// References to nodes that no source has or that are hidden (see For), and all but the first of equal ones, are left out.
 func (s *Space) Browse(d *ua.BrowseDescription, from Position, max int) (Page, ua.StatusCode) {
 	n, ok := s.Node(KeyOf(d.NodeID))
 	if !ok {
 		return Page{}, ua.StatusBadNodeIDUnknown
+	}
+	if status := n.Check(s.browser, mayBrowse); status != ua.StatusOK {
+		return Page{}, status
 	}
 	if d.BrowseDirection >= ua.BrowseDirectionInvalid {
 		return Page{}, ua.StatusBadBrowseDirectionInvalid
@@ -145,7 +148,7 @@ func (f *filter) target(at Position, r Reference) *Node {
 		}
 	}
 	target, ok := f.space.Node(r.Target)
-	if !ok || !f.wantsClass(target.Class) {
+	if !ok || !f.wantsClass(target.Class) || target.Check(f.space.browser, mayBrowse) != ua.StatusOK {
 		return nil
 	}
 	// The instance that a source in front has may be of another type than the one behind it says.

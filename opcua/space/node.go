@@ -33,8 +33,8 @@ type ReadContext struct {
 	// Shared is the same for all values of one request. Value functions keep there what these have to have in common, such as a snapshot of the state that
 	// they show. It is nil where a value is read by itself.
 	Shared *any
-	// Role is that of the user who reads; see Node.Role.
-	Role uint8
+	// Access is who reads. A value may depend on it only if its node is Personal.
+	Access Access
 }
 
 // ValueFunc gives the current value of a variable. It is called without any lock held, from many goroutines at once,
@@ -80,9 +80,19 @@ type Node struct {
 	// Executable is of Method.
 	Executable bool
 
-	// Role is the least role of who may read a Variable's value or call a Method; 0 is everybody.
-	// To others UserAccessLevel is 0 and UserExecutable false (Part 3 §5.6.2, §5.7).
+	// Role is the least role of who may read or write a Variable's value, call a Method, or receive
+	// the events of an ObjectType; 0 is everybody. To others UserAccessLevel is 0 and UserExecutable
+	// false (Part 3 §5.6.2, §5.7).
 	Role uint8
+	// Encrypted says that these take an encrypted channel too.
+	Encrypted bool
+	// Hidden says that Role and Encrypted hold for browsing and for the other attributes as well.
+	Hidden bool
+	// Personal says that the value depends on ReadContext.Access.
+	Personal bool
+	// ThereFor is of a source that differs from role to role. It reports whether that of a role has
+	// the node too; nil says that all have.
+	ThereFor func(role uint8) bool
 
 	// DataTypeDefinition is of DataType: *ua.StructureDefinition, *ua.EnumDefinition, or nil if absent. It is a
 	// function because it is rarely asked for, and large. A Source may build it at every call.

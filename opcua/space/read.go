@@ -29,7 +29,7 @@ func (s *Space) read(ctx ReadContext, dst *ua.DataValue, k Key, attr ua.Attribut
 	if attr == ua.AttributeIDValue {
 		status = n.readValue(ctx, dst)
 	} else {
-		status = n.readAttribute(dst, attr, ctx.Role)
+		status = s.readAttribute(n, dst, attr, ctx.Access)
 	}
 	if isBad(status) {
 		return status
@@ -56,15 +56,15 @@ func (n *Node) readValue(ctx ReadContext, dst *ua.DataValue) ua.StatusCode {
 		if n.AccessLevel&AccessCurrentRead == 0 {
 			return ua.StatusBadNotReadable
 		}
-		if ctx.Role < n.Role {
-			return ua.StatusBadUserAccessDenied
-		}
 	case ua.NodeClassVariableType:
 		if n.Value == nil {
 			return ua.StatusBadAttributeIDInvalid
 		}
 	default:
 		return ua.StatusBadAttributeIDInvalid
+	}
+	if status := n.Check(ctx.Access, mayRead); status != ua.StatusOK {
+		return status
 	}
 	if n.Value != nil {
 		if v := n.Value(ctx); v != nil {
@@ -81,18 +81,21 @@ func (n *Node) readValue(ctx ReadContext, dst *ua.DataValue) ua.StatusCode {
 // value.
 var nullVariant = &ua.Variant{}
 
-func (n *Node) readAttribute(dst *ua.DataValue, attr ua.AttributeID, role uint8) ua.StatusCode {
-	v, status := n.attribute(attr)
-	if status != ua.StatusOK {
+func (s *Space) readAttribute(n *Node, dst *ua.DataValue, attr ua.AttributeID, a Access) ua.StatusCode {
+	if status := n.Check(a, mayBrowse); status != ua.StatusOK {
 		return status
 	}
-	if role < n.Role {
-		switch attr {
-		case ua.AttributeIDUserAccessLevel:
-			v = byte(0)
-		case ua.AttributeIDUserExecutable:
-			v = false
-		}
+	v, status := n.attribute(attr)
+	if s.isPermission(attr) {
+		v, status = s.permission(n, attr, a)
+	}
+	switch {
+	case status != ua.StatusOK:
+		return status
+	case attr == ua.AttributeIDUserAccessLevel && n.Check(a, mayRead) != ua.StatusOK:
+		v = byte(0)
+	case attr == ua.AttributeIDUserExecutable && (a.OnlyRead || n.Check(a, mayCall) != ua.StatusOK):
+		v = false
 	}
 	va, err := ua.NewVariant(v)
 	if err != nil {

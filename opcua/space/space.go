@@ -17,6 +17,8 @@ type Space struct {
 	watchers   *watchers
 	subscribed []atomic.Int64 // subscriptions by namespace
 	writing    *sync.Mutex    // held while a value is written; the outermost of all locks
+	roles      Roles
+	browser    Access // whom Browse and Translate answer
 }
 
 // New returns the space of the sources, in the order of precedence. The namespace array begins with NamespaceUA, and

@@ -18,7 +18,8 @@ const (
 )
 
 // Translate follows a browse path (Part 4 §5.8.4) and returns the nodes that it leads to, each once. The status is OK,
-// BadNodeIdUnknown, BadNothingToDo, BadBrowseNameInvalid, BadNoMatch, BadTooManyMatches or BadQueryTooComplex.
+// BadNodeIdUnknown, BadNothingToDo, BadBrowseNameInvalid, BadNoMatch, BadTooManyMatches, BadQueryTooComplex,
+// or that of Node.Check.
 func (s *Space) Translate(start Key, path *ua.RelativePath) ([]*ua.BrowsePathTarget, ua.StatusCode) {
 	budget := MaxPathScan
 	return s.TranslateWithin(start, path, &budget)
@@ -27,8 +28,12 @@ func (s *Space) Translate(start Key, path *ua.RelativePath) ([]*ua.BrowsePathTar
 // TranslateWithin is Translate, but looks at no more references than budget says, which it reduces by what it looked at.
 // More is BadQueryTooComplex, as it is beyond MaxPathScan.
 func (s *Space) TranslateWithin(start Key, path *ua.RelativePath, budget *int) ([]*ua.BrowsePathTarget, ua.StatusCode) {
-	if _, ok := s.Node(start); !ok {
+	n, ok := s.Node(start)
+	if !ok {
 		return nil, ua.StatusBadNodeIDUnknown
+	}
+	if status := n.Check(s.browser, mayBrowse); status != ua.StatusOK {
+		return nil, status
 	}
 	if path == nil || len(path.Elements) == 0 {
 		return nil, ua.StatusBadNothingToDo

@@ -13,6 +13,8 @@ type WriteContext struct {
 	Now time.Time
 	// User is who writes, in the terms of whoever serves the space.
 	User any
+	// Access is the same in the terms of the space.
+	Access Access
 }
 
 // WriteFunc sets the value of a variable. v fits the variable's DataType and ValueRank, and must not be modified. The status is
@@ -33,7 +35,7 @@ func (s *Space) Write(ctx WriteContext, k Key, attr ua.AttributeID, indexRange s
 		return ua.StatusBadNodeIDUnknown
 	}
 	if attr != ua.AttributeIDValue {
-		if _, status := n.attribute(attr); status != ua.StatusOK {
+		if _, status := n.attribute(attr); status != ua.StatusOK && !s.isPermission(attr) {
 			return status
 		}
 		return ua.StatusBadNotWritable
@@ -43,6 +45,9 @@ func (s *Space) Write(ctx WriteContext, k Key, attr ua.AttributeID, indexRange s
 	}
 	if n.AccessLevel&AccessCurrentWrite == 0 || n.Write == nil {
 		return ua.StatusBadNotWritable
+	}
+	if status := n.Check(ctx.Access, mayWrite); status != ua.StatusOK {
+		return status
 	}
 	var spans Range
 	if indexRange != "" {
@@ -61,7 +66,7 @@ func (s *Space) Write(ctx WriteContext, k Key, attr ua.AttributeID, indexRange s
 	value := dv.Value
 	if spans != nil {
 		var current ua.DataValue
-		if status := n.readValue(ReadContext{Now: ctx.Now}, &current); isBad(status) {
+		if status := n.readValue(ReadContext{Now: ctx.Now, Access: ctx.Access}, &current); isBad(status) {
 			return ua.StatusBadIndexRangeNoData // There is nothing of which it could be a part.
 		}
 		var status ua.StatusCode
