@@ -23,6 +23,7 @@ import {
 import { attempt } from "./attempt.mjs";
 import { fetchFile } from "./files.mjs";
 import { watch } from "./partitions.mjs";
+import { checks } from "./site.mjs";
 import { steps } from "./services.mjs";
 
 const [, , scenario, json] = process.argv;
@@ -299,6 +300,20 @@ const scenarios = {
     for await (const line of readline.createInterface({ input: process.stdin })) {
       const wanted = { ...options, ...JSON.parse(line) };
       say(await attempt(wanted, () => client({ connectionStrategy: { initialDelay: 100, maxDelay: 100, maxRetry: 0 } }, wanted)));
+    }
+  },
+
+  // Makes the checks that lines of JSON name, and answers each with a line. Their clients end with the process.
+  async site() {
+    for await (const line of readline.createInterface({ input: process.stdin })) {
+      const wanted = { ...options, ...JSON.parse(line) };
+      const dial = async (other = {}) => {
+        const c = await client({ connectionStrategy: { initialDelay: 100, maxDelay: 100, maxRetry: 0 }, requestedSessionTimeout: 600000 }, { ...wanted, ...other });
+        await c.connect(other.endpoint ?? wanted.endpoint);
+        return c;
+      };
+      const open = async (other, user) => (await dial(other)).createSession(user);
+      say(await checks[wanted.check]({ ...wanted, dial, open }).then(() => ({}), (err) => ({ error: String(err.stack) })));
     }
   },
 

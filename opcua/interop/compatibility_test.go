@@ -86,14 +86,22 @@ In each way that GetEndpoints offers, the client opened a channel and a session,
 	}) {
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", s.Policy, s.Mode, marks(c.securities[s]))
 	}
-	fmt.Fprintf(&b, "\n## Services\n\n| service set | service | what was done | %s | %s |\n|---|---|---|---|---|\n", nodeOPCUA, gopcua)
+	b.WriteString("\n## Services\n\n" + c.services(t))
+	b.WriteString(haMarkdown())
+	return b.Bytes()
+}
+
+// services writes the table of steps.
+func (c *compatibility) services(t *testing.T) string {
+	t.Helper()
+	var b strings.Builder
+	fmt.Fprintf(&b, "| service set | service | what was done | %s | %s |\n|---|---|---|---|---|\n", nodeOPCUA, gopcua)
 	for _, s := range sorted(c.steps, func(a, b step) int {
 		return cmp.Or(place(t, serviceSets, a.Set)-place(t, serviceSets, b.Set), cmp.Compare(a.Service, b.Service), cmp.Compare(a.What, b.What))
 	}) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", s.Set, s.Service, s.What, marks(c.steps[s]))
 	}
-	b.WriteString(haMarkdown())
-	return b.Bytes()
+	return b.String()
 }
 
 func sorted[K comparable](m map[K]map[string]bool, compare func(a, b K) int) []K {
@@ -147,20 +155,39 @@ func gopcuaVersion(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// check compares the tables with the file, or writes it.
-func (c *compatibility) check(t *testing.T) {
-	got := c.markdown(t)
-	if *update {
-		if err := os.WriteFile(compatibilityFile, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	want, err := os.ReadFile(compatibilityFile)
+// check compares the tables with the file, or writes them.
+func (c *compatibility) check(t *testing.T) { checkPart(t, "", string(c.markdown(t))) }
+
+// The parts of the file begin with these. One test makes each, so each can be written alone.
+const (
+	plantPart = "\n## In the plant\n\n"
+	filesPart = "\n## Files\n\n"
+)
+
+var parts = []string{"", plantPart, filesPart}
+
+// checkPart compares what follows a heading in the file with what ran, or writes it.
+func checkPart(t *testing.T, heading, got string) {
+	t.Helper()
+	file, err := os.ReadFile(compatibilityFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(got, want) {
+	before, want, found := strings.Cut(string(file), heading)
+	if !found {
+		t.Fatalf("docs/compatibility.md lacks the heading %q: put it back", heading)
+	}
+	after := ""
+	if next := slices.Index(parts, heading) + 1; next < len(parts) {
+		if end := strings.Index(want, parts[next]); end >= 0 {
+			want, after = want[:end], want[end:]
+		}
+	}
+	if *update {
+		if err := os.WriteFile(compatibilityFile, []byte(before+heading+got+after), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if got != want {
 		t.Errorf("docs/compatibility.md is not what ran; `make test-interop ARGS=-update` writes it:\n%s", got)
 	}
 }

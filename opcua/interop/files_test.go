@@ -76,6 +76,12 @@ func TestFileIsRead(t *testing.T) {
 		Writing: "BadNotWritable", Origin: "plant", Size: len(image), Position: len(image), Open: 1,
 	}
 	if got != want {
-		t.Errorf("the client saw\n%+v, want\n%+v", got, want)
+		t.Fatalf("the client saw\n%+v, want\n%+v", got, want)
 	}
+	checkPart(t, filesPart, `| what was done by FileType (OPC 10000-20) | node-opcua |
+|---|---|
+| a file is found by browsing, and its properties and methods by their names | ✓ |
+| Open, Read to the end, GetPosition, SetPosition and Close, on a file of over 1 MiB | ✓ |
+| Open for writing: BadNotWritable | ✓ |
+`)
 }

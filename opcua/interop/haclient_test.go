@@ -33,7 +33,7 @@ var haSteps = []struct {
 	{"the last server goes into maintenance", "uses none", "", func(p *plant) { p.maintenance("m1", true) }},
 }
 
-// haMarkdown is the end of docs/compatibility.md.
+// haMarkdown is the section of docs/compatibility.md on fail-over.
 func haMarkdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n## Fail-over\n\nasyncua's `HaClient` %s was run against a set in mode WARM, without security and with timers of at most 1 s.\n"+

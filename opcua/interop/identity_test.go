@@ -34,7 +34,13 @@ func newIdentity(t *testing.T, uri string, key *rsa.PrivateKey, change func(*x50
 			change(c)
 		}
 	})
-	i := identity{uri: uri, der: made.Raw, key: key, pki: filepath.Join(t.TempDir(), "pki")}
+	return identityOf(t, uri, made.Raw, key)
+}
+
+// identityOf puts a certificate and its key into a PKI folder.
+func identityOf(t *testing.T, uri string, der []byte, key *rsa.PrivateKey) identity {
+	t.Helper()
+	i := identity{uri: uri, der: der, key: key, pki: filepath.Join(t.TempDir(), "pki")}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)

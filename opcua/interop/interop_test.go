@@ -169,6 +169,10 @@ func TestInterop(t *testing.T) {
 		})
 	})
 	t.Run("compatibility", table.check)
+	// This one stops a member, so it comes last.
+	t.Run("plant", func(t *testing.T) {
+		(&site{group: g, binary: binary, data: data, known: map[string]identity{nodeOPCUA: nodeApplication, gopcua: gopcuaApplication}}).run(t)
+	})
 }
 
 // matrix connects in every way that is offered.

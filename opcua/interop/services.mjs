@@ -25,7 +25,7 @@ import {
   Variant,
 } from "node-opcua-client";
 
-const ids = {
+export const ids = {
   server: "i=2253",
   serverArray: "i=2254",
   namespaceArray: "i=2255",
@@ -36,14 +36,14 @@ const ids = {
   resendData: "i=12873",
 };
 
-const status = (code) => code.name;
+export const status = (code) => code.name;
 
 // send sends a request for which node-opcua's session has no method of its own.
-const send = (session, request) =>
+export const send = (session, request) =>
   new Promise((resolve, reject) => session.performMessageTransaction(request, (err, response) => (err ? reject(err) : resolve(response))));
 
 // fault wants a whole call to fail with a status.
-async function fault(name, call) {
+export async function fault(name, call) {
   await assert.rejects(call, (err) => {
     assert.match(String(err.message), new RegExp(name));
     return true;
@@ -55,7 +55,7 @@ async function attribute(session, nodeId, attributeId, more = {}) {
 }
 
 // subscribe makes a subscription without node-opcua's own publishing, so that a step has each message in its hands.
-async function subscribe(session, more = {}) {
+export async function subscribe(session, more = {}) {
   const r = await session.createSubscription({
     requestedPublishingInterval: 50,
     requestedLifetimeCount: 600,
@@ -68,7 +68,7 @@ async function subscribe(session, more = {}) {
   return r.subscriptionId;
 }
 
-async function monitor(session, subscriptionId, nodeId, more = {}, mode = MonitoringMode.Reporting) {
+export async function monitor(session, subscriptionId, nodeId, more = {}, mode = MonitoringMode.Reporting) {
   const r = await session.createMonitoredItems({
     subscriptionId,
     timestampsToReturn: TimestampsToReturn.Both,
@@ -84,7 +84,7 @@ async function monitor(session, subscriptionId, nodeId, more = {}, mode = Monito
   return r.results[0].monitoredItemId;
 }
 
-const publish = (session, acknowledge = []) =>
+export const publish = (session, acknowledge = []) =>
   new Promise((resolve, reject) =>
     session.publish(new PublishRequest({ requestHeader: { timeoutHint: 10000 }, subscriptionAcknowledgements: acknowledge }), (err, r) =>
       err ? reject(err) : resolve(r),
@@ -92,13 +92,13 @@ const publish = (session, acknowledge = []) =>
   );
 
 // values are the values of a message, with their statuses; a keep-alive has none.
-const values = (response) =>
+export const values = (response) =>
   (response.notificationMessage.notificationData ?? []).flatMap((data) =>
     data.monitoredItems.map((n) => ({ handle: n.clientHandle, value: n.value.value.value, status: n.value.statusCode })),
   );
 
 // drop ends a subscription and waits for what that tells the Publish requests that are left.
-const drop = (session, subscriptionId) => session.deleteSubscriptions({ subscriptionIds: [subscriptionId] });
+export const drop = (session, subscriptionId) => session.deleteSubscriptions({ subscriptionIds: [subscriptionId] });
 
 // ended waits until a subscription is no longer there.
 async function ended(session, subscriptionId) {
