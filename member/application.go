@@ -11,14 +11,18 @@ import (
 
 	"quorate/opcua/appcert"
 	"quorate/opcua/certstore"
+	"quorate/opcua/endpoint"
 	"quorate/opcua/login"
 	"quorate/opcua/server"
 	"quorate/pki"
+	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/rpc"
 )
 
 // application is what a member is as an OPC UA application, and whom it lets in.
 type application struct {
 	certificate      func() (chain []byte, key *rsa.PrivateKey)
+	replace          func(certificate []byte, key *rsa.PrivateKey) error
 	trusted          *certstore.Store // nil trusts all
 	users            *login.Users
 	userCertificates *certstore.Store
@@ -48,13 +52,13 @@ func (p *parts) application() (*application, error) {
 			}
 			p.logger.Info("the OPC UA application certificate was read again")
 		})
-		a.certificate = loaded.Certificate
+		a.certificate, a.replace = loaded.Certificate, loaded.Replace
 	} else {
-		chain, key, err := pki.EnsureApplicationCertificate(OPCUADir(s.DataDir), s.OPCUA.ApplicationURI, s.applicationHosts(), time.Now())
+		own, err := pki.OwnApplication(OPCUADir(s.DataDir), s.OPCUA.ApplicationURI, s.applicationHosts(), time.Now())
 		if err != nil {
 			return nil, err
 		}
-		a.certificate = func() ([]byte, *rsa.PrivateKey) { return chain, key }
+		a.certificate, a.replace = own.Certificate, own.Replace
 	}
 	a.group = openGroupTrust(trustFile(s.DataDir), p.logger)
 	chain, _ := a.certificate()
@@ -76,6 +80,19 @@ func (p *parts) application() (*application, error) {
 	}
 	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger, Shared: a.group.users})
 	return a, err
+}
+
+// push lets administrators replace the certificate and change the group's trust over OPC UA. The
+// services check and record what they do as if it had come by gRPC.
+func (a *application) push(s *Settings, services *rpc.Server) *endpoint.Push {
+	return &endpoint.Push{Replace: a.replace, Hosts: s.applicationHosts(), Trust: func(caller server.Identity) (quoratev1.TrustServiceClient, error) {
+		role, err := pki.ParseRole(caller.Role.String())
+		if err != nil {
+			return nil, err
+		}
+		conn, err := services.InProcess(pki.Identity{Name: caller.Name, Role: role}, "opc.tcp")
+		return quoratev1.NewTrustServiceClient(conn), err
+	}}
 }
 
 // checkApplicationHosts warns of a certificate that lacks the endpoint's host, which clients look
@@ -105,9 +122,9 @@ func (p *parts) checkApplicationHosts(chain []byte) {
 
 // applicationHosts are the names under which clients reach the OPC UA endpoint, for its certificate.
 func (s *Settings) applicationHosts() []string {
-	endpoint, err := url.Parse(s.OPCUA.EndpointURL)
+	address, err := url.Parse(s.OPCUA.EndpointURL)
 	if err != nil {
 		return nil // Settings are checked before.
 	}
-	return []string{endpoint.Hostname()}
+	return []string{address.Hostname()}
 }

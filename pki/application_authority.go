@@ -195,6 +195,9 @@ type Application struct {
 	uri      string
 	now      func() time.Time
 	onReload func(error)
+	own      bool // of OwnApplication: DER, and not read again
+
+	replacing sync.Mutex // before mu
 
 	mu    sync.Mutex
 	seen  [2]os.FileInfo
@@ -210,7 +213,7 @@ func LoadApplication(certFile, keyFile, applicationURI string) (*Application, er
 
 func loadApplication(certFile, keyFile, applicationURI string, now func() time.Time) (*Application, error) {
 	a := &Application{files: [2]string{certFile, keyFile}, uri: applicationURI, now: now, onReload: func(error) {}}
-	if err := a.look(&a.seen); err != nil {
+	if err := errors.Join(a.finishReplacing(), a.look(&a.seen)); err != nil {
 		return nil, err
 	}
 	var err error
@@ -226,7 +229,7 @@ func (a *Application) Certificate() (chain []byte, key *rsa.PrivateKey) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var seen [2]os.FileInfo
-	if a.look(&seen) != nil || same(seen[:], a.seen[:]) {
+	if a.own || a.look(&seen) != nil || same(seen[:], a.seen[:]) {
 		return a.chain, a.key
 	}
 	a.seen = seen

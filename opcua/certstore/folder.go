@@ -32,6 +32,10 @@ type lists struct {
 	revoked map[string][]*revocationList
 }
 
+func newLists() *lists {
+	return &lists{trusted: map[[sha256.Size]byte]struct{}{}, issuers: map[string][]*x509.Certificate{}, revoked: map[string][]*revocationList{}}
+}
+
 type revocationList struct {
 	*x509.RevocationList
 	serials map[string]struct{}
@@ -81,7 +85,7 @@ func mark(marks []fileMark, path string, trusted bool) []fileMark {
 
 // read reads what was marked. Files that hold nothing of use are named in the log once for each change.
 func (s *Store) read(marks []fileMark) *lists {
-	l := &lists{trusted: map[[sha256.Size]byte]struct{}{}, issuers: map[string][]*x509.Certificate{}, revoked: map[string][]*revocationList{}}
+	l := newLists()
 	for _, m := range marks {
 		content, err := readFile(m.path)
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 var unsupported = keys(
 	id.Server_ServerRedundancy_CurrentServerID, // Only TransparentRedundancyType has it.
 	id.Server_URIsVersion, id.Server_LocalTime, id.Server_SetSubscriptionDurable,
-	id.Server_ServerRedundancy_ServerNetworkGroups, id.ServerConfiguration, id.PublishSubscribe,
+	id.Server_ServerRedundancy_ServerNetworkGroups, id.PublishSubscribe,
 	id.Dictionaries, id.Resources, id.HistoryServerCapabilities,
 	id.DataSetClasses, id.Aliases, id.Server_ServerDiagnostics_SamplingIntervalDiagnosticsArray,
 	id.Server_ServerCapabilities_ConformanceUnits,

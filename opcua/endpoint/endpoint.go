@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,6 +113,9 @@ type Config struct {
 	// SetMaintenance is behind the method RequestServerStateChange. Without it the Server object has no such method.
 	SetMaintenance MaintenanceFunc
 
+	// Push is behind the ServerConfiguration object. Without it there is none.
+	Push *Push
+
 	// Tree is behind the folders Origins and Files. Without it there are none.
 	Tree *origins.Tree
 
@@ -172,6 +176,7 @@ type Endpoint struct {
 	seen    seen                // of the state; follow's own
 	level   levelWatch
 	door    doorkeeper
+	push    pusher
 
 	registered atomic.Bool // the discovery server may list this one
 
@@ -216,7 +221,7 @@ func New(cfg Config) (*Endpoint, error) {
 		Branch:          cfg.branch(),
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
-		Methods:         e.methods(),
+		Methods:         e.withPush(e.methods()),
 		Discovery:       e.discover,
 		Verify:          cfg.verify,
 		UserTokens:      cfg.userTokens(),
@@ -269,7 +274,7 @@ func (e *Endpoint) makeSpace() error {
 	if err != nil {
 		return err
 	}
-	standard, err := nodeset.New(nodeset.Options{Remove: append(unusedOfRoles(whole), e.cfg.unsupported()...)})
+	standard, err := nodeset.New(nodeset.Options{Remove: slices.Concat(unusedOfRoles(whole), e.cfg.withoutPush(), e.cfg.unsupported())})
 	if err != nil {
 		return err
 	}
@@ -294,6 +299,7 @@ func (e *Endpoint) makeSpace() error {
 		e.roleNodes(b, standard)
 		e.stateNodes(b)
 		e.eventNodes(b)
+		e.pushNodes(b)
 		return b.err
 	}); err != nil {
 		return err
@@ -334,6 +340,7 @@ func (e *Endpoint) follow(ctx context.Context) {
 			n.tell(e)
 		}
 		e.countDown(state)
+		e.push.look(state)
 		pause.Reset(pushInterval)
 		select {
 		case <-ctx.Done():

@@ -80,13 +80,19 @@ func (e *Endpoint) withdraw(ctx context.Context) {
 	}
 }
 
-func (e *Endpoint) register(ctx context.Context, online bool, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	capabilities := []string{"DA"} // Part 12 annex D
+// serverCapabilities are those of Part 12 annex D.
+func (e *Endpoint) serverCapabilities() []string {
+	capabilities := []string{"DA"}
 	if set, _ := e.set(); support(set) != ua.RedundancySupportNone {
 		capabilities = append(capabilities, "NTRS")
 	}
+	return capabilities
+}
+
+func (e *Endpoint) register(ctx context.Context, online bool, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	capabilities := e.serverCapabilities()
 	name := applicationName(e.cfg.Member)
 	chain, key := e.cfg.Certificate()
 	options := session.Options{Certificate: chain, Key: key, RequestTimeout: timeout, Verify: e.cfg.verifyDiscoveryServer}

@@ -38,7 +38,7 @@ func (v *services) allMethods() map[space.Key]method {
 				return nil, ua.StatusBadSessionNotActivated
 			}
 			bound.ch.Yield() // It may wait for a group.
-			return fn(ctx, bound.identity, args)
+			return fn(context.WithValue(ctx, callingSessionKey{}, CallingSession{s, bound.identity}), bound.identity, args)
 		}
 	}
 	return all

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"reflect"
 	"time"
 
@@ -73,6 +74,18 @@ func (d *decoder) byteStrings(v *ua.Variant, start int) {
 	if _, err := v.Decode(append(make([]byte, 0, d.off-start), d.b[start:d.off]...)); err != nil {
 		d.fail(ua.StatusBadDecodingError, "array of ByteStrings is malformed")
 	}
+}
+
+// ByteStrings makes a Variant of an array of ByteStrings, which ua.NewVariant
+// refuses unless they have one length.
+func ByteStrings(list [][]byte) (*ua.Variant, error) {
+	b := binary.LittleEndian.AppendUint32([]byte{ua.VariantArrayValues | byte(ua.TypeIDByteString)}, uint32(len(list)))
+	for _, s := range list {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(s))), s...)
+	}
+	v := new(ua.Variant)
+	_, err := v.Decode(b)
+	return v, err
 }
 
 func (d *decoder) scalar(typ ua.TypeID) any {
