@@ -97,6 +97,8 @@ type Channel struct {
 	attached     any
 	requestSize  int
 	work         work
+	handshake    Handshake         // while one is handled
+	farewell     *ua.RequestHeader // of the CloseSecureChannel request
 
 	out outgoing
 }

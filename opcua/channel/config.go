@@ -42,6 +42,10 @@ type Config struct {
 	// well-formed certificate.
 	Verify func(clientCertificate []byte) ua.StatusCode
 
+	// Conceal gives the Bad status that a client is told in place of one of Verify, which an
+	// [Auditor] still gets (Part 4 §6.1.3). Nil conceals nothing.
+	Conceal func(ua.StatusCode) ua.StatusCode
+
 	// Limits bound what clients may cost; the zero value means the defaults.
 	Limits Limits
 

@@ -245,7 +245,7 @@ func (c *Channel) handleChunk(chunk []byte) error {
 	requestID, body := binary.LittleEndian.Uint32(plain[4:]), plain[sequenceLength:]
 	switch {
 	case kind == "CLO":
-		return errBye
+		return c.bye(body)
 	case final == 'A':
 		// The client gave the request up; what it says of the reason is of no use.
 		c.dropPartial()

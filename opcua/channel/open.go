@@ -53,12 +53,13 @@ func parseAsymmetric(chunk []byte) (h asymmetricHeader, ok bool) {
 	return h, ok && len(uri) <= maxPolicyURI && utf8.Valid(uri)
 }
 
-// handleOpen issues or renews the token of the channel (Part 4 §5.5.2).
-func (c *Channel) handleOpen(chunk []byte) error {
+// open issues or renews the token of the channel (Part 4 §5.5.2).
+func (c *Channel) open(chunk []byte) error {
 	h, ok := parseAsymmetric(chunk)
 	if !ok {
 		return ending{ua.StatusBadDecodingError, RejectMalformed, "security header is malformed"}
 	}
+	c.handshake.PolicyURI, c.handshake.Certificate = h.policyURI, h.certificate
 	channelID := binary.LittleEndian.Uint32(chunk[8:])
 	if c.opened && channelID != c.id || !c.opened && channelID != 0 {
 		return ending{ua.StatusBadTCPSecureChannelUnknown, RejectSecurity, "unknown secure channel"}
@@ -95,6 +96,7 @@ func (c *Channel) handleOpen(chunk []byte) error {
 	if !ok {
 		return ending{ua.StatusBadTCPMessageTypeInvalid, RejectMalformed, "expected an OpenSecureChannel request"}
 	}
+	c.handshake.Request = req
 	return c.issue(binary.LittleEndian.Uint32(plain[4:]), req)
 }
 
@@ -127,6 +129,7 @@ func (c *Channel) identify(h *asymmetricHeader) error {
 		_ = c.verifyClient(h.certificate)
 	}
 	if status != ua.StatusOK {
+		c.handshake.Verdict = status
 		return ending{status, RejectSecurity, "client certificate cannot be used with this policy"}
 	}
 	ownKey, ownPrint, status := leafKey(p, c.serverChain)
@@ -148,6 +151,10 @@ func (c *Channel) verifyClient(chain []byte) error {
 		return nil
 	}
 	if status := c.server.cfg.Verify(chain); status != ua.StatusOK {
+		c.handshake.Verdict = status
+		if conceal := c.server.cfg.Conceal; conceal != nil {
+			status = conceal(status)
+		}
 		return ending{status, RejectSecurity, "client certificate is not accepted"}
 	}
 	return nil

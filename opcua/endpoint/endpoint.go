@@ -224,6 +224,8 @@ func New(cfg Config) (*Endpoint, error) {
 		Methods:         e.withPush(e.methods()),
 		Discovery:       e.discover,
 		Verify:          cfg.verify,
+		Conceal:         certstore.OnWire,
+		MethodAudits:    methodAudits(),
 		UserTokens:      cfg.userTokens(),
 		Authenticate:    cfg.authenticate,
 		Exempt:          cfg.exempt,

@@ -16,6 +16,7 @@ import (
 // secureChannel is what the services need of a channel.Channel. It is an interface so that the engine can be tested
 // without connections.
 type secureChannel interface {
+	ID() uint32
 	SecurityPolicyURI() string
 	SecurityMode() ua.MessageSecurityMode
 	DiscoveryOnly() bool
@@ -64,6 +65,7 @@ func newEngine(sp *space.Space, limits Limits, wall func() time.Time) *engine {
 	e.subscriptionIDs, e.itemIDs = newIDSource(), newIDSource()
 	e.hub = &hub{engine: e, watches: make(map[watchKey]*watch)}
 	e.listeners.items = make(map[*item]struct{})
+	e.listeners.auditors = make(map[*item]struct{})
 	e.registry = &registry{limits: &e.limits, subs: make(map[uint32]*subscription)}
 	return e
 }

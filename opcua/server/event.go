@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gopcua/opcua/id"
@@ -60,6 +61,7 @@ func (s *Server) Listened() bool {
 // happening is an event that was emitted. It is shared by all queues, and never modified.
 type happening struct {
 	typ    space.Key
+	audit  bool // only auditors get it
 	fields map[ua.QualifiedName]*ua.Variant
 }
 
@@ -68,6 +70,9 @@ type happening struct {
 type listeners struct {
 	mu    sync.Mutex
 	items map[*item]struct{}
+
+	auditors map[*item]struct{} // those of them that get audit events
+	audited  atomic.Bool        // there are any
 }
 
 func (e *engine) emit(ev Event) error {
@@ -85,13 +90,22 @@ func (e *engine) emit(ev Event) error {
 		return nil
 	}
 	h := e.happen(ev)
-	types := make(typeTests)
-	for it := range e.listeners.items {
+	h.audit = e.space.IsSubtype(ev.Type, auditEventType)
+	e.handOut(h)
+	return nil
+}
+
+// handOut queues an event for the items that may have it and want it. The listeners are locked.
+func (e *engine) handOut(h *happening) {
+	items, types := e.listeners.items, make(typeTests)
+	if h.audit {
+		items = e.listeners.auditors
+	}
+	for it := range items {
 		if it.events.where.matches(h, types, e.space) {
 			it.tell(h)
 		}
 	}
-	return nil
 }
 
 // happen makes what is queued of an event.
@@ -123,6 +137,7 @@ func (e *engine) listen(it *item) {
 	e.listeners.mu.Lock()
 	defer e.listeners.mu.Unlock()
 	e.listeners.items[it] = struct{}{}
+	e.listeners.entitle(it)
 }
 
 // ignore undoes listen.
@@ -130,6 +145,7 @@ func (e *engine) ignore(it *item) {
 	e.listeners.mu.Lock()
 	defer e.listeners.mu.Unlock()
 	delete(e.listeners.items, it)
+	e.listeners.entitle(it)
 }
 
 // refilter gives a listening item another filter.
@@ -149,6 +165,7 @@ func (it *item) tell(h *happening) {
 	if it.mode == ua.MonitoringModeDisabled {
 		return
 	}
+	s.toldAudit = s.toldAudit || h.audit
 	if it.happenings.push(h, it.queue.size, it.queue.discardOldest) {
 		s.engine.counts.lostEvents.Add(1)
 		s.record.lostEvents++

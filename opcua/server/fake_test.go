@@ -72,6 +72,7 @@ func (c *fakeChannel) Attached() any {
 	return c.attached
 }
 func (c *fakeChannel) RequestSize() int          { return c.size }
+func (c *fakeChannel) ID() uint32                { return 1 }
 func (c *fakeChannel) Yield()                    {}
 func (c *fakeChannel) DiscoveryOnly() bool       { return c.discovery }
 func (c *fakeChannel) ClientCertificate() []byte { return c.client }

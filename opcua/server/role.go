@@ -56,6 +56,7 @@ func (p *publisher) userChanged() {
 // followRole has the items read by the role of the owner, who is locked. What was queued for
 // another role is dropped.
 func (s *subscription) followRole() {
+	s.followAuditor()
 	watches := joined{}
 	owner := s.owner.Load().session
 	for _, it := range s.items {

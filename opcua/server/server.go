@@ -46,15 +46,18 @@ type Config struct {
 	// Branch is a part of it that is slow, and not the same for all users. Nil is none.
 	Branch Branch
 
-	// Offers, Certificate and Verify are as in channel.Config.
+	// Offers, Certificate, Verify and Conceal are as in channel.Config.
 	Offers      []channel.SecurityOffer
 	Certificate func() (chain []byte, key *rsa.PrivateKey)
 	Verify      func(clientCertificate []byte) ua.StatusCode
+	Conceal     func(ua.StatusCode) ua.StatusCode
 
 	// Methods are what clients call, by the method's node: it has to be a component of an object of the space, and the properties
 	// InputArguments and OutputArguments say what it takes and gives. GetMonitoredItems and ResendData of the Server object are
 	// here by themselves, and need no more than their nodes.
 	Methods map[space.Key]Method
+	// MethodAudits say which methods, also of the Branch, change nothing or take secrets.
+	MethodAudits map[space.Key]MethodAudit
 
 	// Discovery gives the servers that FindServers lists; this one is added to them, by the URL that the client used. It is
 	// called for every request, and must be cheap.
@@ -119,6 +122,7 @@ func New(cfg Config) (*Server, error) {
 		Offers:      cfg.Offers,
 		Certificate: cfg.Certificate,
 		Verify:      cfg.Verify,
+		Conceal:     cfg.Conceal,
 		Limits:      cfg.ChannelLimits,
 		Logger:      cfg.Logger,
 		Events:      cfg.ChannelEvents,

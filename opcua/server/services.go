@@ -23,6 +23,7 @@ type services struct {
 	sessions   *sessions
 	admission  admission
 	errands    errands
+	refusals   refusals
 	signing    chan struct{} // holds one for each connection that is at a signature
 	methods    map[space.Key]method
 	ctx        context.Context // ends with the server
@@ -45,6 +46,7 @@ func newServices(cfg Config, limits Limits) *services {
 	v.sessions = newSessions(&v.limits)
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.methods = v.allMethods()
+	v.refusals.timer = timer{order: orderExpire, fire: v.sumRefusals}
 	v.errands.turn = make(chan struct{}, 1)
 	if n := cfg.ChannelLimits.MaxMessageSize; n > 0 {
 		v.maxRequest = uint32(n)
@@ -61,7 +63,10 @@ func (h handler) Serve(ch *channel.Channel, requestID uint32, req ua.Request) {
 	h.serve(ch, requestID, req)
 }
 
-func (h handler) Closed(ch *channel.Channel) { h.closed(ch) }
+func (h handler) Closed(ch *channel.Channel) {
+	h.closed(ch)
+	h.auditChannelEnd(ch)
+}
 
 // serve answers one request. Only discovery and the making of sessions are open to everybody; all else needs a session
 // that was activated on this very channel.
@@ -111,6 +116,9 @@ func (v *services) answer(ch secureChannel, s *session, requestID uint32, req ua
 		handle, diagnostics = h.RequestHandle, h.ReturnDiagnostics
 	}
 	v.engine.counts.answered(serviceOf(req), status)
+	if v.audited() {
+		v.auditRequest(ch, s, req, resp, status)
+	}
 	if status != ua.StatusOK {
 		resp = &ua.ServiceFault{}
 	}

@@ -64,7 +64,8 @@ type session struct {
 type binding struct {
 	ch       secureChannel
 	identity Identity
-	named    bool // the user is not anonymous
+	named    bool   // the user is not anonymous
+	subject  string // of the user's certificate, if he showed one
 }
 
 // sessions is the table of the sessions of a server. Its lock is a leaf but for channels' SetInUse.

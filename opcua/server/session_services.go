@@ -59,6 +59,7 @@ func (v *services) createSession(ch secureChannel, r *ua.CreateSessionRequest) (
 	v.engine.diagnostics.sessions.Add(1)
 	if evicted != nil {
 		v.engine.diagnostics.aborts.Add(1)
+		v.auditEnd(evicted, endTerminated, nil)
 		v.release(evicted, endSubscriptions)
 	}
 	if status := v.admits(s.application); status != ua.StatusOK { // The server was shut meanwhile, and may not have seen this session.
@@ -138,7 +139,7 @@ func (v *services) expire(s *session, now time.Duration) {
 		return
 	}
 	v.engine.diagnostics.timeouts.Add(1)
-	v.close(s, keepSubscriptions)
+	v.closeFor(endTimeout, nil, s, keepSubscriptions)
 }
 
 func (v *services) reviseTimeout(ms float64) time.Duration {
@@ -190,7 +191,7 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 		return nil, ua.StatusBadIdentityTokenRejected // Part 4 §5.7.3.1: a new channel does not change the user.
 	}
 	named := isNamed(r.UserIdentityToken)
-	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity, named: named})
+	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity, named: named, subject: subjectOf(r.UserIdentityToken)})
 	if !ok {
 		return nil, ua.StatusBadSessionClosed
 	}
@@ -219,13 +220,19 @@ const (
 
 // closeSession ends a session, activated or not, and its subscriptions, if the client says so.
 func (v *services) closeSession(s *session, r *ua.CloseSessionRequest) (ua.Response, ua.StatusCode) {
-	v.close(s, r.DeleteSubscriptions)
+	v.closeFor(endClosed, r.RequestHeader, s, r.DeleteSubscriptions)
 	return &ua.CloseSessionResponse{}, ua.StatusOK
 }
 
 // close takes a session out of the server. What it has parked is answered.
 func (v *services) close(s *session, subscriptions bool) {
+	v.closeFor(endTerminated, nil, s, subscriptions)
+}
+
+// closeFor is close with the cause, and the header of the request if there is one, for the audit.
+func (v *services) closeFor(cause string, h *ua.RequestHeader, s *session, subscriptions bool) {
 	if v.sessions.remove(s) {
+		v.auditEnd(s, cause, h)
 		v.release(s, subscriptions)
 	}
 }
@@ -234,6 +241,7 @@ func (v *services) close(s *session, subscriptions bool) {
 func (v *services) abort(s *session) {
 	if v.sessions.remove(s) {
 		v.engine.diagnostics.aborts.Add(1)
+		v.auditEnd(s, endTerminated, nil)
 		v.release(s, endSubscriptions)
 	}
 }

@@ -35,8 +35,9 @@ type subscription struct {
 	items         map[uint32]*item
 	record        subscriptionRecord
 
-	queueMu sync.Mutex // a leaf, held for moments only: whoever changes a value takes it
-	waiting []*item    // those that have values to report
+	queueMu   sync.Mutex // a leaf, held for moments only: whoever changes a value takes it
+	waiting   []*item    // those that have values to report
+	toldAudit bool       // an audit event may be in a queue, or in sent
 }
 
 // lock locks the owner, and returns it.
