@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -32,7 +33,13 @@ type errand struct {
 	req      ua.Request
 	bytes    int
 	deadline time.Time
+
+	ctx    context.Context // ends with the stay, by Cancel, or once the answer is settled
+	settle context.CancelCauseFunc
 }
+
+// errCancelled is the cause by which Cancel ends an errand.
+var errCancelled = errors.New("cancelled by the client")
 
 // stay is the time of one user of a session in the branch.
 type stay struct {
@@ -82,6 +89,7 @@ func (v *services) startErrand(s *session, ch secureChannel, requestID uint32, r
 	case all.bytes+e.bytes > maxErrandBytes, len(st.queue) == 0 && all.sessions == maxErrandSessions:
 		return ua.StatusBadResourceUnavailable
 	}
+	e.ctx, e.settle = context.WithCancelCause(st.ctx)
 	st.bytes, all.bytes = st.bytes+e.bytes, all.bytes+e.bytes
 	if st.queue = append(st.queue, e); len(st.queue) == 1 {
 		all.sessions++
@@ -125,6 +133,40 @@ func (all *errands) end(s *session) {
 	}
 }
 
+// cancelErrands is the Cancel service for errands, and returns how many it has cancelled (Part 4
+// §5.7.5). A Call that is under way goes on: its client must learn of the file that it has opened,
+// or of the position that it has moved.
+func (v *services) cancelErrands(s *session, handle uint32) (count int) {
+	all := &v.errands
+	var dropped []errand
+	all.mu.Lock()
+	if st := s.stay; st != nil && len(st.queue) > 0 {
+		first := st.queue[0]
+		if _, call := first.req.(*ua.CallRequest); !call && first.req.Header().RequestHandle == handle && first.ctx.Err() == nil {
+			if first.settle(errCancelled); first.cancelled() {
+				count++
+			}
+		}
+		waiting := slices.DeleteFunc(st.queue[1:], func(e errand) bool {
+			if e.req.Header().RequestHandle != handle {
+				return false
+			}
+			st.bytes, all.bytes = st.bytes-e.bytes, all.bytes-e.bytes
+			dropped = append(dropped, e)
+			return true
+		})
+		st.queue = st.queue[:1+len(waiting)]
+	}
+	all.mu.Unlock()
+	for _, e := range dropped {
+		e.settle(errCancelled)
+		v.answer(e.ch, s, e.id, e.req, nil, ua.StatusBadRequestCancelledByClient)
+	}
+	return count + len(dropped)
+}
+
+func (e errand) cancelled() bool { return errors.Is(context.Cause(e.ctx), errCancelled) }
+
 // wait lets others have the turn while fn runs.
 func (all *errands) wait(fn func()) {
 	<-all.turn
@@ -137,12 +179,13 @@ func (v *services) runErrand(s *session, st *stay, e errand) {
 	v.errands.turn <- struct{}{}
 	defer func() {
 		<-v.errands.turn
+		e.settle(nil)
 		if r := recover(); r != nil {
 			v.logger.Error("A request ended in a panic.", "remote", e.ch.RemoteAddr(), "panic", r, "stack", string(debug.Stack()))
 			e.ch.Close(ua.StatusBadTCPInternalError)
 		}
 	}()
-	ctx, cancel := context.WithDeadline(st.ctx, e.deadline)
+	ctx, cancel := context.WithDeadline(e.ctx, e.deadline)
 	defer cancel()
 	var resp ua.Response
 	status := ua.StatusBadTimeout
@@ -150,7 +193,9 @@ func (v *services) runErrand(s *session, st *stay, e errand) {
 		view := st.visit.View(ctx, v.errands.wait)
 		resp, status = v.dispatch(scope{space: v.space.With(view.Sources()...), view: view, wait: v.errands.wait}, s, e.req)
 	}
-	if st.ctx.Err() != nil {
+	if e.settle(nil); e.cancelled() {
+		status = ua.StatusBadRequestCancelledByClient
+	} else if st.ctx.Err() != nil {
 		status = ua.StatusBadRequestInterrupted // Whoever is at the other end now may be another user.
 	}
 	v.answer(e.ch, s, e.id, e.req, resp, status)

@@ -204,3 +204,37 @@ func TestPanicOfAnErrandEndsItsConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestErrandsAreCancelled(t *testing.T) {
+	withBranch(t, func(t *testing.T, r *rig, _ *slowBranch) {
+		underWay := r.post(r.ch, r.auth, readOf(slowNode("30s")))
+		waiting := r.post(r.ch, r.auth, readOf(slowNode("30s")))
+		kept := r.post(r.ch, r.auth, readOf(slowNode("2s")))
+		r.after(time.Second)
+		for _, handle := range []uint32{waiting, underWay} {
+			cancel := r.post(r.ch, r.auth, &ua.CancelRequest{RequestHandle: handle})
+			got := r.after(time.Millisecond)
+			if len(got) != 2 {
+				t.Fatalf("%+v", got)
+			}
+			if got[0].id == cancel {
+				slices.Reverse(got)
+			}
+			wantFault(t, got[0].resp, ua.StatusBadRequestCancelledByClient)
+			if n := want[*ua.CancelResponse](t, got[1].resp).CancelCount; n != 1 || got[0].id != handle {
+				t.Errorf("cancelled %d, and answered %d in place of %d", n, got[0].id, handle)
+			}
+		}
+		if got := r.after(3 * time.Second); len(got) != 1 || got[0].id != kept || got[0].resp.Header().ServiceResult != ua.StatusOK {
+			t.Fatalf("%+v", got)
+		}
+
+		call := r.post(r.ch, r.auth, &ua.CallRequest{MethodsToCall: []*ua.CallMethodRequest{{ObjectID: slowNode("1s"), MethodID: slowNode("1s")}}})
+		for _, handle := range []uint32{kept, call} {
+			if n := want[*ua.CancelResponse](t, r.call(&ua.CancelRequest{RequestHandle: handle})).CancelCount; n != 0 {
+				t.Errorf("cancelled %d of what is answered, or a Call under way", n)
+			}
+		}
+		want[*ua.CallResponse](t, r.after(time.Minute)[0].resp)
+	})
+}

@@ -195,7 +195,7 @@ func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, 
 	case *ua.DeleteMonitoredItemsRequest:
 		return s.pub.deleteItems(r)
 	case *ua.CancelRequest:
-		return &ua.CancelResponse{CancelCount: uint32(s.pub.cancelHandle(r.RequestHandle))}, ua.StatusOK
+		return &ua.CancelResponse{CancelCount: uint32(s.pub.cancelHandle(r.RequestHandle) + v.cancelErrands(s, r.RequestHandle))}, ua.StatusOK
 	}
 	return nil, ua.StatusBadServiceUnsupported
 }
