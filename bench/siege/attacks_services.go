@@ -210,7 +210,7 @@ func singleReads(c *conn) ([]ua.Request, error) {
 // bigReads reads n arrays and structures a call.
 func bigReads(n int) func(c *conn) ([]ua.Request, error) {
 	nodes := []*ua.ReadValueID{
-		value(id.Server_ServerCapabilities_ServerProfileArray), value(id.Server_ServerStatus), value(id.Server_NamespaceArray),
+		value(id.Server_ServerCapabilities_LocaleIDArray), value(id.Server_ServerStatus), value(id.Server_NamespaceArray),
 	}
 	return func(c *conn) ([]ua.Request, error) {
 		r := &ua.ReadRequest{RequestHeader: c.Header(), TimestampsToReturn: ua.TimestampsToReturnBoth}

@@ -47,7 +47,7 @@ func (e *Endpoint) capabilityNodes(b *builder) {
 	l, def := e.cfg.Limits, server.DefaultLimits
 	limit := func(set, standard int) uint32 { return uint32(or(set, standard)) }
 	operations := limit(l.MaxOperations, def.MaxOperations)
-	b.constant(id.Server_ServerCapabilities_ServerProfileArray, []string{}) // None is claimed before it is tested.
+	b.constant(id.Server_ServerCapabilities_ServerProfileArray, serverProfiles)
 	b.constant(id.Server_ServerCapabilities_SoftwareCertificates, []*ua.ExtensionObject{})
 	b.constant(id.Server_ServerCapabilities_LocaleIDArray, []string{"en"})
 	b.constant(id.Server_ServerCapabilities_MinSupportedSampleRate, float64(or(l.MinSamplingInterval, def.MinSamplingInterval))/float64(time.Millisecond))
