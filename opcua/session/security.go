@@ -138,7 +138,8 @@ func (o Options) channel(e *ua.EndpointDescription) ([]opcua.Option, error) {
 	}
 	own := func(c *opcua.Config) error {
 		// The option sets the certificate, and then parses it strictly for a URI that is not needed.
-		_ = opcua.Certificate(o.Certificate)(c)
+		// gopcua appends a nonce to it, which must not land in memory that other sessions share.
+		_ = opcua.Certificate(slices.Clip(o.Certificate))(c)
 		return nil
 	}
 	return append(options, own, opcua.PrivateKey(o.Key)), nil
