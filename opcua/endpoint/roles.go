@@ -79,6 +79,9 @@ func targets(in space.Source, from, refType space.Key) (list []space.Key) {
 	return list
 }
 
+// overEncryption keeps a value, a method or a type's events from channels that don't encrypt.
+func overEncryption(n *space.Node) { n.Encrypted = true }
+
 // confidential keeps a node from all but administrators on an encrypted channel (Part 18 §4.4.1).
 func confidential(n *space.Node) {
 	forAdministrators(n)
@@ -100,7 +103,7 @@ func (e *Endpoint) roleNodes(b *builder, all space.Source) {
 	}
 	for types := keys(id.AuditEventType); len(types) > 0; types = types[1:] {
 		number, _ := types[0].Numeric()
-		b.override(number, nil, forAdministrators)
+		b.override(number, nil, forAdministrators, overEncryption)
 		types = append(types, targets(all, types[0], space.HasSubtype)...)
 	}
 	b.override(id.OPCUANamespaceMetadata_DefaultRolePermissions, func(ctx space.ReadContext) *ua.DataValue {

@@ -284,6 +284,9 @@ func TestPermissionsOfSomeNodes(t *testing.T) {
 	if got := attributeOf(t, probe, id.OPCUANamespaceMetadata_DefaultAccessRestrictions, ua.AttributeIDValue).Value.Value(); got != uint16(4) {
 		t.Errorf("DefaultAccessRestrictions is %v, want SessionRequired", got)
 	}
+	if got := attributeOf(t, ada, id.AuditActivateSessionEventType, ua.AttributeIDAccessRestrictions).Value.Value(); got != uint16(7) {
+		t.Errorf("an audit event type has the restrictions %v, want signing, encryption and a session", got)
+	}
 	r, err := ada.Call(within(t), &ua.CallMethodRequest{
 		ObjectID: standard(id.Server_ServerCapabilities_RoleSet).NodeID(), MethodID: standard(id.Server_ServerCapabilities_RoleSet_AddRole).NodeID(),
 	})
