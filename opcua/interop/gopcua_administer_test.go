@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 
@@ -51,4 +52,54 @@ func (s *site) permissions(t *testing.T) {
 	if got := callers(s.open(t, s.known[gopcua]), ua.AttributeIDUserRolePermissions); got != nil {
 		t.Errorf("an anonymous user may call by the roles %v", got)
 	}
+}
+
+func (s *site) audit(t *testing.T) {
+	c := s.administer(t)
+	filter := &ua.EventFilter{WhereClause: &ua.ContentFilter{Elements: []*ua.ContentFilterElement{{
+		FilterOperator: ua.FilterOperatorOfType,
+		FilterOperands: []*ua.ExtensionObject{ua.NewExtensionObject(&ua.LiteralOperand{Value: ua.MustVariant(serverNode(id.AuditWriteUpdateEventType))})},
+	}}}}
+	for _, name := range []string{"SourceName", "ClientUserId", "Status"} {
+		filter.SelectClauses = append(filter.SelectClauses, &ua.SimpleAttributeOperand{
+			TypeDefinitionID: serverNode(id.AuditEventType), BrowsePath: []*ua.QualifiedName{{Name: name}}, AttributeID: ua.AttributeIDValue,
+		})
+	}
+	f := newFlow(s.ctx, t, c)
+	defer f.end(s.ctx, t)
+	f.monitor(s.ctx, t, id.Server, func(r *ua.MonitoredItemCreateRequest) {
+		r.ItemToMonitor.AttributeID, r.RequestedParameters.Filter = ua.AttributeIDEventNotifier, ua.NewExtensionObject(filter)
+	})
+	gopcuaDeeds(s.ctx, t, c, nil)
+	select {
+	case n := <-f.notes:
+		list, ok := n.Value.(*ua.EventNotificationList)
+		if !ok {
+			t.Fatalf("notified of %+v", n)
+		}
+		var got []any
+		for _, field := range list.Events[0].EventFields {
+			got = append(got, field.Value())
+		}
+		if want := []any{"Attribute/Write", siteAdministrator, false}; !slices.Equal(got, want) {
+			t.Errorf("the event has %v, want %v", got, want)
+		}
+	case <-s.ctx.Done():
+		t.Fatal("no event came")
+	}
+}
+
+func (s *site) rejected(t *testing.T) {
+	list := func(c *opcua.Client, want ua.StatusCode) []*ua.Variant {
+		r, err := c.Call(s.ctx, &ua.CallMethodRequest{ObjectID: serverNode(id.ServerConfiguration), MethodID: serverNode(id.ServerConfiguration_GetRejectedList)})
+		if err != nil || r.StatusCode != want {
+			t.Fatalf("%+v, %v, want %v", r, err, want)
+		}
+		return r.OutputArguments
+	}
+	got := list(s.administer(t), ua.StatusOK)[0].Value().([][]byte)
+	if !slices.ContainsFunc(got, func(der []byte) bool { return bytes.Equal(der, s.untrusted.der) }) {
+		t.Errorf("the certificate is not among the %d rejected ones", len(got))
+	}
+	list(s.open(t, s.known[gopcua]), ua.StatusBadUserAccessDenied)
 }

@@ -4,10 +4,13 @@ import {
   ActivateSessionRequest,
   AnonymousIdentityToken,
   AttributeIds,
+  constructEventFilter,
   CreateSessionRequest,
+  DataType,
   GetEndpointsRequest,
   makeBrowsePath,
   MonitoringMode,
+  ofType,
   ReadRequest,
   TimestampsToReturn,
   UserTokenType,
@@ -15,6 +18,7 @@ import {
 
 import { drop, fault, ids, monitor, publish, send, status, subscribe, values } from "./services.mjs";
 
+const [serverConfiguration, trustList] = ["i=12637", "i=12642"];
 const plain = { mode: "None", policy: "None" };
 const valueOf = (nodeId) => ({ nodeId, attributeId: AttributeIds.Value });
 const read = async (session, nodeId) => (await session.read(valueOf(nodeId))).value.value;
@@ -34,6 +38,15 @@ async function created(client, maxResponseMessageSize) {
     activate: () => send(client, new ActivateSessionRequest({ requestHeader, userIdentityToken: new AnonymousIdentityToken({ policyId }) })),
     read: (count) => send(client, new ReadRequest({ requestHeader, nodesToRead: Array(count).fill(valueOf(ids.currentTime)) })),
   };
+}
+
+// call calls a method that is found by its name, with arguments as pairs of type and value.
+async function call(session, objectId, name, ...args) {
+  const { targets } = await session.translateBrowsePath(makeBrowsePath(objectId, `.${name}`));
+  const inputArguments = args.map(([type, value]) => ({ dataType: DataType[type], value }));
+  const result = await session.call({ objectId, methodId: targets[0].targetId, inputArguments });
+  if (!result.statusCode.isGood()) throw new Error(`${name}: ${status(result.statusCode)}`);
+  return result.outputArguments?.[0]?.value;
 }
 
 // old is the subscription at a member that stops, and fallen resolves once it has given level 1.
@@ -133,6 +146,45 @@ export const checks = {
   async unknownHost({ dial, endpoint }) {
     const { endpoints } = await send(await dial(plain), new GetEndpointsRequest({ endpointUrl: "opc.tcp://unknown.invalid:1" }));
     assert.deepEqual([...new Set(endpoints.map((e) => e.endpointUrl))], [endpoint]);
+  },
+
+  async audit({ open, administrator }) {
+    const session = await open({}, administrator);
+    const subscriptionId = await subscribe(session);
+    const filter = constructEventFilter(["SourceName", "ClientUserId", "Status"], ofType("AuditWriteUpdateEventType"));
+    await session.createMonitoredItems({
+      subscriptionId,
+      itemsToCreate: [{
+        itemToMonitor: { nodeId: ids.server, attributeId: AttributeIds.EventNotifier },
+        monitoringMode: MonitoringMode.Reporting,
+        requestedParameters: { queueSize: 100, filter },
+      }],
+    });
+    await session.write({ ...valueOf(ids.serviceLevel), value: { value: { dataType: DataType.Byte, value: 1 } } });
+    let event;
+    while (!event) event = (await publish(session)).notificationMessage.notificationData?.[0]?.events[0];
+    assert.deepEqual(event.eventFields.map((field) => field.value), ["Attribute/Write", administrator.userName, false]);
+    await drop(session, subscriptionId);
+  },
+
+  async rejected({ open, administrator, untrusted }) {
+    const list = await call(await open({}, administrator), serverConfiguration, "GetRejectedList");
+    assert.ok(list.some((der) => der.toString("base64") === untrusted));
+    await fault("BadUserAccessDenied", async () => call(await open(), serverConfiguration, "GetRejectedList"));
+  },
+
+  async trustList({ open, administrator, first, newcomer }) {
+    const session = await open({}, administrator);
+    const der = Buffer.from(newcomer, "base64");
+    const listed = async () => {
+      const handle = ["UInt32", await call(session, trustList, "Open", ["Byte", 1])];
+      const content = await call(session, trustList, "Read", handle, ["Int32", 65536]);
+      await call(session, trustList, "Close", handle);
+      return content.includes(der);
+    };
+    assert.ok(!(await listed()));
+    await call(await open({ endpoint: first }, administrator), trustList, "AddCertificate", ["ByteString", der], ["Boolean", true]);
+    assert.ok(await listed());
   },
 
   async beforeStop({ open }) {

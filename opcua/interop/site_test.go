@@ -41,6 +41,8 @@ type site struct {
 	first, server, witness devgroup.Member
 	// renewed are other certificates for the ApplicationUris of known.
 	renewed map[string]identity
+	// untrusted has been turned away.
+	untrusted identity
 }
 
 // siteCheck is a row: the name of a check in site.mjs, and gopcua's, where that client can show it.
@@ -62,6 +64,9 @@ var siteChecks = []siteCheck{
 	{step{"Discovery", "GetEndpoints", "an unknown host name gets the default URL"}, "unknownHost", (*site).unknownHost},
 	{step{"Attribute", "Read", "the RoleSet names an administrator under SecurityAdmin, to administrators alone"}, "roleSet", (*site).roleSet},
 	{step{"Attribute", "Read", "RolePermissions and UserRolePermissions say who may call RequestServerStateChange"}, "permissions", (*site).permissions},
+	{step{"Subscription", "Publish", "an audit event tells an administrator who was refused a write"}, "audit", (*site).audit},
+	{step{"Method", "Call", "GetRejectedList has a certificate that was turned away, for administrators alone"}, "rejected", (*site).rejected},
+	{step{"Method", "Call", "AddCertificate at another member, and the TrustList is read with it"}, "trustList", nil},
 }
 
 // run makes all checks, and compares what ran with the table in docs.
@@ -75,7 +80,11 @@ func (s *site) run(t *testing.T) {
 		s.renewed[client] = newIdentity(t, known.uri, testkit.RSAKey(t, 2048), nil)
 		s.administrator().trust(t, s.renewed[client].cert)
 	}
-	s.administrator().addUser(t, siteAdministrator, "administrator", longPassword)
+	s.addToGroup(t, siteAdministrator, "administrator", longPassword)
+	g := &guarded{contender: gopcuaContender(s.server.OPCUA, "127.0.0.1"), endpoint: s.server.OPCUA, known: s.known[gopcua]}
+	testkit.Eventually(t, "the administrator is let in", func() bool { return g.attempt(ctx, t, g.by(siteAdministrator, longPassword)).Read == "Good" })
+	s.untrusted = newIdentity(t, "urn:quorate:interop:untrusted", testkit.RSAKey(t, 2048), nil)
+	g.channelRefused(ctx, t, attempt{security: encrypted, application: s.untrusted}, ua.StatusBadSecurityChecksFailed)
 	s.startNode(t)
 	for _, c := range siteChecks {
 		s.row(t, nodeOPCUA, c.step, func(t *testing.T) { s.askNode(t, c.node) })
@@ -105,7 +114,8 @@ func (s *site) startNode(t *testing.T) {
 	as := func(i identity) map[string]any { return map[string]any{"pki": i.pki, "applicationUri": i.uri} }
 	options := map[string]any{
 		"endpoint": s.server.OPCUA, "witness": s.witness.OPCUA, "mode": encrypted.Mode, "policy": encrypted.Policy,
-		"renewed": as(s.renewed[nodeOPCUA]), "stranger": as(s.known[gopcua]),
+		"renewed": as(s.renewed[nodeOPCUA]), "stranger": as(s.known[gopcua]), "first": s.first.OPCUA, "untrusted": s.untrusted.der,
+		"newcomer": newIdentity(t, "urn:quorate:interop:pushed", s.untrusted.key, nil).der,
 		"interval": sampleInterval.Milliseconds(), "samples": samples, "newcomers": newcomers,
 		"administrator": map[string]any{"type": ua.UserTokenTypeUserName, "userName": siteAdministrator, "password": longPassword},
 	}
