@@ -90,7 +90,7 @@ var arrows = []struct {
 	{"opcua/server", []string{"opcua/appcert", "opcua/wire", "opcua/space", "opcua/channel"}, "the OPC UA runtime knows nothing of Quorate"},
 	{"opcua/certstore", []string{"opcua/appcert"}, "the OPC UA runtime knows nothing of Quorate"},
 	{"opcua/login", nil, "the OPC UA runtime knows nothing of Quorate"},
-	{"opcua/session", []string{"opcua/appcert"}, "the OPC UA client knows nothing of Quorate"},
+	{"opcua/session", []string{"opcua/appcert", "opcua/channel"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/failover", []string{"opcua/session"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/interop", []string{"proto", "devgroup", "pki"}, "interop tests know members by their public APIs only"},
 	{"opcua/client", []string{"opcua/appcert", "opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},

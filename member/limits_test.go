@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/errors"
+	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
 
@@ -113,9 +114,20 @@ func TestLimitsTakeEffect(t *testing.T) {
 	expect("a third session", err, ua.StatusBadTooManySessions)
 	_, err = second.Read(ctx, ua.NewStringNodeID(1, strings.Repeat("x", 2001)))
 	expect("a string of 2001 bytes", err, ua.StatusBadEncodingLimitsExceeded)
-	// 40 strings of 1900 bytes are more than a message may have, so that the connection ends.
+	// 40 strings of 1900 bytes are more than a message may have. Our client heeds that; gopcua's
+	// sends it all the same, so that the connection ends.
 	_, err = second.Read(ctx, slices.Repeat([]*ua.NodeID{ua.NewStringNodeID(1, strings.Repeat("x", 1900))}, 40)...)
+	expect("a request of 76 KB", err, ua.StatusBadRequestTooLarge)
+	heedless, err := opcua.NewClient(s.OPCUA.EndpointURL, opcua.AutoReconnect(false))
 	if err == nil {
+		err = heedless.Dial(ctx)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = heedless.Close(ctx) }()
+	large := &ua.FindServersRequest{ServerURIs: slices.Repeat([]string{strings.Repeat("x", 1900)}, 40)}
+	if heedless.Send(ctx, large, func(ua.Response) error { return nil }) == nil {
 		t.Error("a request of 76 KB was answered")
 	}
 	testkit.Eventually(t, "the connection is counted", func() bool {

@@ -1,6 +1,3 @@
-// Devices have certificates with negative serial numbers, and gopcua reads them with crypto/x509.
-//go:debug x509negativeserial=1
-
 // Command quorate is the one binary of Quorate: it runs members of a group and drives them.
 //
 // A newcomer starts with "quorate dev", which runs a whole group on loopback with a demo topology and prints what to try

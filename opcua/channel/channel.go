@@ -22,6 +22,8 @@
 //   - The asymmetric cryptography of opening channels is limited in the number
 //     that may run at a time.
 //   - A panic is confined to its connection, and counted.
+//
+// [Dial] is the other side, a client's, with the same cryptography and chunks.
 package channel
 
 import (

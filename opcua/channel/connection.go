@@ -295,12 +295,9 @@ func (c *Channel) openSymmetric(chunk []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// checkSequence lets sequence numbers grow by one, and start again below 1024
-// near the end of their range (Part 6 §6.7.2.4). The first one may be any.
+// checkSequence takes the next sequence number. The first one may be any.
 func (c *Channel) checkSequence(n uint32) error {
-	last := c.sequence
-	ok := !c.sequenced || n == last+1 && n != 0 || last >= lastSequence && n < firstWrapped
-	if !ok {
+	if c.sequenced && !follows(c.sequence, n) {
 		return ending{ua.StatusBadSequenceNumberInvalid, RejectSecurity, "sequence number does not follow"}
 	}
 	c.sequence, c.sequenced = n, true

@@ -44,7 +44,7 @@ func (s *secured) openRequest(requestID uint32, nonce []byte, typ ua.SecurityTok
 	headers := len(b)
 	b = append(b, u32s(s.nextSequence(), requestID)...)
 	b = append(b, encode(s.t, &ua.OpenSecureChannelRequest{RequestType: typ, SecurityMode: s.mirror.mode, ClientNonce: nonce, RequestedLifetime: 60_000})...)
-	b, err := s.mirror.sealAsymmetric(b, 0, headers)
+	b, err := s.mirror.keys().seal(b, 0, headers)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func (s *secured) accept(rest, nonce []byte) (*token, error) {
 	if !ok {
 		return nil, fmt.Errorf("header is malformed")
 	}
-	plain, err := s.mirror.openAsymmetric(chunk, h.length)
+	plain, err := s.mirror.keys().open(chunk, h.length)
 	if err != nil {
 		return nil, err
 	}

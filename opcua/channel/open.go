@@ -81,7 +81,7 @@ func (c *Channel) open(chunk []byte) error {
 			return err
 		}
 	}
-	plain, err := c.openAsymmetric(chunk, h.length)
+	plain, err := c.keys().open(chunk, h.length)
 	if err != nil {
 		return err
 	}
@@ -160,39 +160,7 @@ func (c *Channel) verifyClient(chain []byte) error {
 	return nil
 }
 
-// openAsymmetric decrypts and verifies an OPN chunk, and returns it from its
-// sequence number on. Every failure looks the same from outside.
-func (c *Channel) openAsymmetric(chunk []byte, headers int) ([]byte, error) {
-	failed := ending{ua.StatusBadSecurityChecksFailed, RejectSecurity, "OpenSecureChannel message is not authentic"}
-	plain := chunk[headers:]
-	if c.policy.secure {
-		decrypted, err := c.policy.decrypt(c.serverKey, plain)
-		sigLength := c.clientKey.Size()
-		if err != nil || len(decrypted) < sequenceLength+1+sigLength {
-			return nil, failed
-		}
-		// The signature covers the headers and what was encrypted.
-		plain = decrypted[:len(decrypted)-sigLength]
-		signed := append(bytes.Clone(chunk[:headers]), plain...)
-		if c.policy.verify(c.clientKey, signed, decrypted[len(plain):]) != nil {
-			return nil, failed
-		}
-		// Padding has a second byte of length where the key that encrypts is
-		// longer than 2048 bits (Part 6 §6.7.2.5).
-		padding := int(plain[len(plain)-1]) + 1
-		if c.serverKey.Size() > 256 {
-			padding = int(plain[len(plain)-1])<<8 + int(plain[len(plain)-2]) + 2
-		}
-		if len(plain)-padding < sequenceLength {
-			return nil, failed
-		}
-		plain = plain[:len(plain)-padding]
-	}
-	if len(plain) < sequenceLength {
-		return nil, ending{ua.StatusBadDecodingError, RejectMalformed, "chunk is too short"}
-	}
-	return plain, nil
-}
+func (c *Channel) keys() asymmetric { return asymmetric{c.policy, c.serverKey, c.clientKey} }
 
 // issue makes a token and answers the request with it.
 func (c *Channel) issue(requestID uint32, req *ua.OpenSecureChannelRequest) error {
@@ -240,6 +208,10 @@ func (c *Channel) issue(requestID uint32, req *ua.OpenSecureChannelRequest) erro
 		return err
 	}
 	if renew {
+		// A client that was silent since its last renewal sends with that token until it has this one.
+		if c.next != nil && now.Sub(c.current.created) > c.current.grace() {
+			c.current = c.next
+		}
 		c.next = t
 	} else {
 		c.current, c.opened = t, true
@@ -282,21 +254,7 @@ func (c *Channel) answerOpen(requestID uint32, resp *ua.OpenSecureChannelRespons
 		return net.ErrClosed
 	}
 	base := len(o.buf)
-	b := append(o.buf, "OPNF\x00\x00\x00\x00"...)
-	b = binary.LittleEndian.AppendUint32(b, c.id)
-	b = appendField(b, []byte(c.policy.uri))
-	if c.policy.secure {
-		b = appendField(appendField(b, c.serverChain), c.clientPrint[:])
-	} else {
-		b = appendField(appendField(b, nil), nil)
-	}
-	headers := len(b) - base
-	b = binary.LittleEndian.AppendUint32(b, o.nextSequence())
-	b = binary.LittleEndian.AppendUint32(b, requestID)
-	b, err := wire.AppendMessage(b, resp)
-	if err == nil {
-		b, err = c.sealAsymmetric(b, base, headers)
-	}
+	b, err := c.keys().appendOpen(o.buf, c.serverChain, c.clientPrint[:], c.id, o.nextSequence(), requestID, resp)
 	if err != nil {
 		return ending{ua.StatusBadTCPInternalError, RejectSecurity, err.Error()}
 	}
@@ -312,45 +270,4 @@ func (c *Channel) answerOpen(requestID uint32, resp *ua.OpenSecureChannelRespons
 	}
 	c.flushLocked()
 	return nil
-}
-
-func appendField(b, field []byte) []byte {
-	if field == nil {
-		return append(b, 0xff, 0xff, 0xff, 0xff)
-	}
-	return append(binary.LittleEndian.AppendUint32(b, uint32(len(field))), field...)
-}
-
-// sealAsymmetric pads, signs and encrypts the OPN chunk that starts at base
-// (Part 6 §6.7.2.5).
-func (c *Channel) sealAsymmetric(b []byte, base, headers int) ([]byte, error) {
-	if !c.policy.secure {
-		binary.LittleEndian.PutUint32(b[base+4:], uint32(len(b)-base))
-		return b, nil
-	}
-	var (
-		block     = c.policy.plainBlock(c.clientKey)
-		sigLength = c.serverKey.Size()
-		lengths   = 1 // bytes that hold the length of the padding
-	)
-	if c.clientKey.Size() > 256 {
-		lengths = 2
-	}
-	padding := (block - (len(b)-base-headers+lengths+sigLength)%block) % block
-	b = append(b, byte(padding))
-	b = append(b, bytes.Repeat([]byte{byte(padding)}, padding)...)
-	if lengths == 2 {
-		b = append(b, byte(padding>>8))
-	}
-	blocks := (len(b) - base - headers + sigLength) / block
-	binary.LittleEndian.PutUint32(b[base+4:], uint32(headers+blocks*c.clientKey.Size()))
-	sig, err := c.policy.sign(c.serverKey, b[base:])
-	if err != nil {
-		return b, err
-	}
-	encrypted, err := c.policy.encrypt(c.clientKey, append(b[base+headers:len(b):len(b)], sig...))
-	if err != nil {
-		return b, err
-	}
-	return append(b[:base+headers], encrypted...), nil
 }

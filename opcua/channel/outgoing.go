@@ -135,8 +135,7 @@ func (c *Channel) appendMessage(requestID uint32, msg any, limit uint32) (err er
 		}
 	}()
 	t := o.sendToken(c.server.now)
-	var header [symmetricHeader]byte
-	buf, err := wire.AppendMessage(append(o.buf, header[:]...), msg)
+	buf, err := wire.AppendMessage(append(o.buf, blankHeader[:]...), msg)
 	if err != nil {
 		return err
 	}
@@ -146,44 +145,12 @@ func (c *Channel) appendMessage(requestID uint32, msg any, limit uint32) (err er
 		c.peerMaxChunks > 0 && chunks > c.peerMaxChunks || limit > 0 && int64(size) > int64(limit) {
 		return errTooLarge
 	}
-	if chunks == 1 {
-		c.putHeader(buf[base:], 'F', t.id, requestID)
-		o.buf = t.send.seal(buf, base)
-	} else {
-		body := append([]byte(nil), buf[base+symmetricHeader:]...)
-		buf = buf[:base]
-		for len(body) > 0 {
-			n, final := min(room, len(body)), byte('C')
-			if n == len(body) {
-				final = 'F'
-			}
-			start := len(buf)
-			buf = append(append(buf, header[:]...), body[:n]...)
-			c.putHeader(buf[start:], final, t.id, requestID)
-			buf, body = t.send.seal(buf, start), body[n:]
-		}
-		o.buf = buf
-	}
+	o.buf = t.sealMessage(buf, base, room, envelope{"MSG", c.id, requestID}, &o.sequence)
 	o.messages++
 	return nil
 }
 
-func (c *Channel) putHeader(b []byte, final byte, tokenID, requestID uint32) {
-	copy(b, "MSG")
-	b[3] = final
-	binary.LittleEndian.PutUint32(b[8:], c.id)
-	binary.LittleEndian.PutUint32(b[12:], tokenID)
-	binary.LittleEndian.PutUint32(b[16:], c.out.nextSequence())
-	binary.LittleEndian.PutUint32(b[20:], requestID)
-}
-
-func (o *outgoing) nextSequence() uint32 {
-	if o.sequence > lastSequence {
-		o.sequence = 0
-	}
-	o.sequence++
-	return o.sequence
-}
+func (o *outgoing) nextSequence() uint32 { return advance(&o.sequence) }
 
 // sendToken chooses the token. After a renewal the old one is used until the
 // client was seen to use the new one, or the old one expires (Part 4 §5.5.2.1).

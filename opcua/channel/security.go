@@ -78,6 +78,29 @@ func Decrypt(policyURI string, key *rsa.PrivateKey, data []byte) ([]byte, error)
 	return plain, nil
 }
 
+// Encrypt is the reverse of [Decrypt], for the key of a certificate (DER, leaf first). It refuses
+// policy None.
+func Encrypt(policyURI string, certificate, plain []byte) ([]byte, error) {
+	p := policyByURI(policyURI)
+	if p == nil || !p.secure {
+		return nil, ua.StatusBadSecurityPolicyRejected
+	}
+	key, _, status := leafKey(p, certificate)
+	if status != ua.StatusOK {
+		return nil, status
+	}
+	return p.encrypt(key, plain)
+}
+
+// SignatureAlgorithm is the URI of the asymmetric signature of a policy; empty for None and for
+// unknown policies.
+func SignatureAlgorithm(policyURI string) string {
+	if p := policyByURI(policyURI); p != nil {
+		return p.signatureAlgorithm
+	}
+	return ""
+}
+
 // EncryptionAlgorithm is the URI of the asymmetric encryption of a policy, as a
 // user token names it; empty for None and for unknown policies.
 func EncryptionAlgorithm(policyURI string) string {

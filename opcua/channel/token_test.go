@@ -391,7 +391,7 @@ func TestPadding(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.openAsymmetric(append(bytes.Clone(header), encrypted...), len(header)); (err == nil) != want {
+			if _, err := c.keys().open(append(bytes.Clone(header), encrypted...), len(header)); (err == nil) != want {
 				t.Errorf("%d bits, padding of %d: %v", bits, padding, err)
 			}
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -104,10 +105,14 @@ func number(f float64) any {
 	return f
 }
 
-// structure gives the fields of a structure, if its type is known here.
+// structure gives the fields of a structure if its type is known here, and else the NodeId of its
+// encoding with its bytes in hexadecimal.
 func structure(x *ua.ExtensionObject) any {
 	if x == nil || x.Value == nil {
 		return nil
+	}
+	if raw, ok := x.Value.(wire.Raw); ok && x.TypeID != nil {
+		return map[string]string{"encoding": x.TypeID.String(), "body": hex.EncodeToString(raw)}
 	}
 	if _, err := json.Marshal(x.Value); err != nil {
 		return fmt.Sprintf("%T", x.Value)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"testing"
-	"time"
 
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
@@ -123,27 +123,25 @@ func TestACallerThatGoesLeavesTheChannelWhole(t *testing.T) {
 	}
 }
 
-func TestRequestsUnderWayAreBounded(t *testing.T) {
-	s := newSession(nil, "")
-	silent := make(chan struct{})
-	started := make(chan struct{}, MaxRequests)
-	for range MaxRequests {
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() { <-started; cancel() }()
-		if _, err := whole(ctx, s, func(context.Context) (int, error) { started <- struct{}{}; <-silent; return 0, nil }); !errors.Is(err, context.Canceled) {
-			t.Fatal(err)
-		}
+func TestAResponseBeyondTheLimitsLeavesTheSessionOpen(t *testing.T) {
+	at, url := serve(t)
+	s, err := Open(t.Context(), url, Options{Limits: Limits{MaxMessageSize: 8192}, SessionTimeout: 2 * Timeout})
+	if err != nil {
+		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	if _, err := whole(ctx, s, func(context.Context) (int, error) { t.Error("one more was sent"); return 0, nil }); !errors.Is(err, context.DeadlineExceeded) {
+	defer s.Close()
+	level := []*ua.NodeID{ua.NewNumericNodeID(0, id.Server_ServiceLevel)}
+	if _, err := s.Read(t.Context(), slices.Repeat(level, 900)...); !errors.Is(err, ua.StatusBadResponseTooLarge) {
 		t.Error(err)
 	}
-	close(silent)
-	if got, err := whole(t.Context(), s, func(context.Context) (int, error) { return 7, nil }); got != 7 || err != nil {
-		t.Error(got, err)
+	if _, err := s.Read(t.Context(), level...); err != nil || s.Err() != nil || s.Timeout() != 2*Timeout {
+		t.Error(err, s.Err(), s.Timeout())
 	}
-	if _, err := whole(t.Context(), s, func(context.Context) (int, error) { panic("nil pointer") }); err == nil || err.Error() != "the client panicked: nil pointer" {
-		t.Error(err)
+	if err := at.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	<-s.Done()
+	if _, err := s.Read(t.Context(), level...); err == nil || !errors.Is(err, s.Err()) {
+		t.Error(err, s.Err())
 	}
 }

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/appcert"
@@ -103,15 +101,14 @@ func applicationURI(e *ua.EndpointDescription) string {
 	return e.Server.ApplicationURI
 }
 
-// leafOf returns the first certificate of a server's chain. It is as strict as crypto/x509, with
-// which gopcua will read the same bytes.
+// leafOf returns the first certificate of a server's chain.
 func leafOf(chain []byte) (*x509.Certificate, error) {
-	certificates, err := x509.ParseCertificates(chain)
+	if len(chain) == 0 {
+		return nil, errors.New("the server shows no certificate")
+	}
+	certificates, err := appcert.ParseChain(chain)
 	if err != nil {
 		return nil, fmt.Errorf("the server's certificate can't be read (%w): give the server a new one", err)
-	}
-	if len(certificates) == 0 {
-		return nil, errors.New("the server shows no certificate")
 	}
 	return certificates[0], nil
 }
@@ -187,14 +184,4 @@ func offerOf(e *ua.EndpointDescription) string {
 	}
 	slices.Sort(tokens)
 	return fmt.Sprintf("%q %d %d %q", e.SecurityPolicyURI, e.SecurityMode, e.SecurityLevel, tokens)
-}
-
-// answerOf returns the answer to CreateSession, which gopcua keeps and does not give out. With a
-// version that keeps it elsewhere no session opens.
-func answerOf(created *opcua.Session) (*ua.CreateSessionResponse, error) {
-	field := reflect.ValueOf(created).Elem().FieldByName("resp")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[*ua.CreateSessionResponse]() || field.IsNil() {
-		return nil, errors.New("this version of gopcua hides the answer to CreateSession, so the server can't be checked")
-	}
-	return (*ua.CreateSessionResponse)(field.UnsafePointer()), nil
 }

@@ -6,11 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
-	"github.com/gopcua/opcua/uasc"
 
 	"quorate/opcua/appcert"
+	"quorate/opcua/channel"
 )
 
 // Security policies that can be asked for.
@@ -52,6 +51,9 @@ func (o Options) check() error {
 	}
 	if o.Mode != "" && o.Policy == None {
 		return fmt.Errorf("mode: policy %s has none, got %q", None, o.Mode)
+	}
+	if o.SessionTimeout < 0 {
+		return fmt.Errorf("session timeout: %v is negative", o.SessionTimeout)
 	}
 	if len(o.UserCertificate) == 0 && o.UserKey == nil {
 		return nil
@@ -119,45 +121,47 @@ func takesAnybody(e *ua.EndpointDescription) bool {
 	return token != nil
 }
 
-// channel gives the client's options for the secure channel of an endpoint.
-func (o Options) channel(e *ua.EndpointDescription) ([]opcua.Option, error) {
-	options := []opcua.Option{
-		opcua.AutoReconnect(false), opcua.RequestTimeout(o.RequestTimeout), opcua.SecurityFromEndpoint(e, ua.UserTokenTypeAnonymous),
-	}
-	if o.UserKey != nil {
-		options = append(options, opcua.AuthPrivateKey(o.UserKey))
-	}
-	if e.SecurityPolicyURI == ua.SecurityPolicyURINone {
-		return options, nil
+// channel gives the configuration of the secure channel to an endpoint.
+func (o Options) channel(e *ua.EndpointDescription) (channel.ClientConfig, error) {
+	cfg := o.plainChannel()
+	if !secured(e) {
+		return cfg, nil
 	}
 	if len(o.Certificate) == 0 || o.Key == nil {
-		return nil, errors.New("certificate: an endpoint with security needs a certificate and its key")
+		return cfg, errors.New("certificate: an endpoint with security needs a certificate and its key")
 	}
 	if _, err := appcert.ParseChain(o.Certificate); err != nil {
-		return nil, fmt.Errorf("certificate: %w", err)
+		return cfg, fmt.Errorf("certificate: %w", err)
 	}
-	own := func(c *opcua.Config) error {
-		// The option sets the certificate, and then parses it strictly for a URI that is not needed.
-		// gopcua appends a nonce to it, which must not land in memory that other sessions share.
-		_ = opcua.Certificate(slices.Clip(o.Certificate))(c)
-		return nil
+	cfg.PolicyURI, cfg.Mode = e.SecurityPolicyURI, e.SecurityMode
+	cfg.Certificate, cfg.Key, cfg.ServerCertificate = o.Certificate, o.Key, e.ServerCertificate
+	return cfg, nil
+}
+
+// plainChannel is the configuration of a channel without security.
+func (o Options) plainChannel() channel.ClientConfig {
+	return channel.ClientConfig{
+		PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone,
+		RequestTimeout: o.RequestTimeout, TokenLifetime: o.TokenLifetime, Limits: o.Limits,
 	}
-	return append(options, own, opcua.PrivateKey(o.Key)), nil
+}
+
+// login is who the application and the user are said to be.
+type login struct {
+	ClientDescription *ua.ApplicationDescription
+	UserIdentityToken any    // without its secret
+	AuthPolicyURI     string // of the policy that encrypts the password or signs for the user
 }
 
 // login gives what the session itself says, under the token policy of the endpoint.
-func (o Options) login(e *ua.EndpointDescription) (*uasc.SessionConfig, error) {
-	cfg := &uasc.SessionConfig{
+func (o Options) login(e *ua.EndpointDescription) (*login, error) {
+	cfg := &login{
 		ClientDescription: &ua.ApplicationDescription{
 			ApplicationURI:  defaultApplicationURI,
 			ProductURI:      "urn:quorate",
 			ApplicationName: ua.NewLocalizedText("Quorate"),
 			ApplicationType: ua.ApplicationTypeClient,
 		},
-		LocaleIDs:          []string{"en"},
-		UserTokenSignature: &ua.SignatureData{},
-		SessionName:        o.Name,
-		SessionTimeout:     Timeout,
 	}
 	if len(o.Certificate) > 0 {
 		// The URI must be the certificate's (Part 4 §5.7.2.2).
@@ -188,7 +192,7 @@ func (o Options) login(e *ua.EndpointDescription) (*uasc.SessionConfig, error) {
 		case policy == "":
 			return nil, errors.New("password: the endpoint would have it sent in clear, or by a policy that this client doesn't know")
 		}
-		cfg.AuthPolicyURI, cfg.AuthPassword = policy, o.Password
+		cfg.AuthPolicyURI = policy
 		cfg.UserIdentityToken = &ua.UserNameIdentityToken{PolicyID: token.PolicyID, UserName: o.User}
 	default:
 		token, _ := tokenPolicy(e, ua.UserTokenTypeAnonymous)

@@ -1,13 +1,12 @@
-// Package session is a light OPC UA session on gopcua's client: it opens with the best security that the server offers,
-// reads, sends, and closes. Probes of peers use it, and so do the client commands.
+// Package session is a light OPC UA session on the client side of package channel: it opens with
+// the best security that the server offers, reads, sends, and closes. Probes of peers use it, and
+// so do the client commands.
 //
-// It exists because some ways of that client need a guard. [Open] builds the session step by step instead of calling
-// Connect, which starts goroutines that reconnect behind our back, and which dereferences nil when a server's signature is
-// wrong. Nothing here reconnects: a session that failed is closed, and its user opens a new one. Every call takes its
-// deadline from its context, and [Session.Close] ends within CloseTimeout, so that a peer that hangs for hours holds
-// one connection at most. A caller whose context ends goes, and its request does not: that client numbers a request before it
-// looks at the context, and one that is numbered and never sent is a gap for which the server hangs up (Part 6 §6.7.2.4), with
-// the session and its subscriptions left there until they time out.
+// Nothing here reconnects: a session that failed is closed, and its user opens a new one. Every
+// call takes its deadline from its context, and [Session.Close] ends within CloseTimeout, so that a
+// peer that hangs for hours holds one connection at most. A caller whose context ends goes, and its
+// request does not: one that is numbered and never sent is a gap for which the server hangs up
+// (Part 6 §6.7.2.4).
 package session
 
 import (
@@ -18,21 +17,25 @@ import (
 	"io"
 	"time"
 
-	"github.com/gopcua/opcua"
 	"github.com/gopcua/opcua/ua"
-	"github.com/gopcua/opcua/uasc"
+
+	"quorate/opcua/channel"
 )
 
 const (
 	// CloseTimeout bounds Close: the server's answer is a courtesy that is not worth waiting for longer.
 	CloseTimeout = 500 * time.Millisecond
 	// DefaultRequestTimeout bounds each request where Options.RequestTimeout is 0.
-	DefaultRequestTimeout = 10 * time.Second
+	DefaultRequestTimeout = channel.DefaultRequestTimeout
 	// MaxRequests bounds the requests of a session that are under way, those included whose callers have gone. Further ones wait.
-	MaxRequests = 256
-	// Timeout is what is asked for as the session's time-out: after a crash of ours, a server soon forgets the session.
+	MaxRequests = channel.MaxClientRequests
+	// Timeout is what is asked for as the session's time-out where Options.SessionTimeout is 0: after
+	// a crash of ours, a server soon forgets the session.
 	Timeout = 30 * time.Second
 )
+
+// Limits bound what a server's responses may cost.
+type Limits = channel.ClientLimits
 
 // Options say how a session is opened. The zero Options is anonymous, with no certificate.
 type Options struct {
@@ -71,29 +74,29 @@ type Options struct {
 	Name string
 	// RequestTimeout bounds each request, whatever its context allows; 0 means the default. A Publish may have to wait long.
 	RequestTimeout time.Duration
+	// SessionTimeout is how long the server is asked to keep a session that sends nothing; 0 means
+	// Timeout. Nothing is sent to keep a session alive.
+	SessionTimeout time.Duration
+	// TokenLifetime is how long the keys of the channel are asked to last; 0 means an hour.
+	TokenLifetime time.Duration
+	// Limits bound the responses; the zero value means the defaults.
+	Limits Limits
 }
 
 // Session is an open session. It may be used by many goroutines.
 type Session struct {
-	client *opcua.Client
-	policy string
-	slots  chan struct{} // one for each request under way
-}
-
-func newSession(client *opcua.Client, policy string) *Session {
-	return &Session{client: client, policy: policy, slots: make(chan struct{}, MaxRequests)}
+	channel *channel.Client
+	policy  string
+	token   *ua.NodeID    // nil on a channel that is used without a session
+	timeout time.Duration // as the server revised it
 }
 
 // Open connects and opens a session. The deadline of ctx bounds all of it.
-func Open(ctx context.Context, endpointURL string, o Options) (s *Session, err error) {
-	defer guard(&err)
-	if o.RequestTimeout == 0 {
-		o.RequestTimeout = DefaultRequestTimeout
-	}
+func Open(ctx context.Context, endpointURL string, o Options) (*Session, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	endpoints, err := opcua.GetEndpoints(ctx, endpointURL, opcua.RequestTimeout(o.RequestTimeout))
+	endpoints, err := o.endpoints(ctx, endpointURL)
 	if err != nil {
 		return nil, fmt.Errorf("get endpoints of %s: %w", endpointURL, err)
 	}
@@ -105,72 +108,68 @@ func Open(ctx context.Context, endpointURL string, o Options) (s *Session, err e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
 	}
-	options, err := o.channel(endpoint)
+	cfg, err := o.channel(endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
 	}
 	if err := o.identify(endpointURL, endpoint); err != nil {
 		return nil, fmt.Errorf("%s: %w", endpointURL, err)
 	}
-	client, err := opcua.NewClient(endpointURL, options...)
+	s, err := connect(ctx, endpointURL, cfg, "client")
 	if err != nil {
-		return nil, fmt.Errorf("options for %s: %w", endpointURL, err)
+		return nil, fmt.Errorf("open a session at %s: %w", endpointURL, err)
 	}
-	s = newSession(client, endpoint.SecurityPolicyURI)
-	confirm := func(answer *ua.CreateSessionResponse) error { return o.confirm(endpoint, endpoints, answer) }
-	if err := s.open(ctx, login, confirm); err != nil {
+	created, err := s.create(ctx, endpointURL, o, login, cfg)
+	if err == nil {
+		err = o.confirm(endpoint, endpoints, created)
+	}
+	if err == nil { // Only now is the user named.
+		err = s.activate(ctx, o, login, created)
+	}
+	if err != nil {
 		s.Close()
 		return nil, fmt.Errorf("open a session at %s: %w", endpointURL, err)
 	}
 	return s, nil
 }
 
-// open names the user only after confirm has taken the answer to CreateSession.
-func (s *Session) open(ctx context.Context, login *uasc.SessionConfig, confirm func(*ua.CreateSessionResponse) error) (err error) {
-	defer guard(&err)
-	if err := s.client.Dial(ctx); err != nil {
-		if errors.Is(err, io.EOF) && s.policy != ua.SecurityPolicyURINone {
-			// The client drops the status that a server sends before it hangs up (Part 6 §7.1.2.5).
-			return fmt.Errorf("the server hung up on the secure channel; most likely it does not trust this client's certificate: %w", err)
-		}
-		return err
+// connect opens a channel, as yet without a session. role is what this application is to people.
+func connect(ctx context.Context, endpointURL string, cfg channel.ClientConfig, role string) (*Session, error) {
+	c, err := channel.Dial(ctx, endpointURL, cfg)
+	if err == nil {
+		return &Session{channel: c, policy: cfg.PolicyURI}, nil
 	}
-	created, err := s.client.CreateSession(ctx, login)
+	// Most servers don't tell a stranger what they have against its certificate (Part 4 §6.1.3).
+	var told *channel.ServerError
+	distrust := errors.As(err, &told) && (told.Status == ua.StatusBadSecurityChecksFailed || told.Status == ua.StatusBadCertificateUntrusted)
+	if cfg.PolicyURI != ua.SecurityPolicyURINone && (distrust || errors.Is(err, io.EOF)) {
+		return nil, fmt.Errorf("the server hung up on the secure channel; most likely it does not trust this %s's certificate: %w", role, err)
+	}
+	return nil, err
+}
+
+// endpoints asks a server for its endpoints, over a channel of its own without security.
+func (o Options) endpoints(ctx context.Context, endpointURL string) ([]*ua.EndpointDescription, error) {
+	s, err := connect(ctx, endpointURL, o.plainChannel(), "client")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if created == nil { // The client only logs that the signature did not verify.
-		return ua.StatusBadApplicationSignatureInvalid
-	}
-	answer, err := answerOf(created)
+	defer s.Close()
+	offered, err := Call[*ua.GetEndpointsResponse](ctx, s, &ua.GetEndpointsRequest{EndpointURL: endpointURL})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := confirm(answer); err != nil {
-		return err
-	}
-	if err := s.client.ActivateSession(ctx, created); err != nil {
-		return err
-	}
-	if s.client.Session() == nil { // The client only logs that it could not sign.
-		return ua.StatusBadSecurityChecksFailed
-	}
-	return nil
+	return offered.Endpoints, nil
 }
 
 // Discover asks a server for the servers that it knows, and for its own endpoints. That needs no session and no security
 // (Part 4 §5.5), so nothing of the answer can be trusted.
 func Discover(ctx context.Context, endpointURL string) (servers []*ua.ApplicationDescription, endpoints []*ua.EndpointDescription, err error) {
-	defer guard(&err)
-	client, err := opcua.NewClient(endpointURL, opcua.AutoReconnect(false), opcua.RequestTimeout(DefaultRequestTimeout))
+	s, err := connect(ctx, endpointURL, Options{}.plainChannel(), "client")
 	if err != nil {
-		return nil, nil, fmt.Errorf("options for %s: %w", endpointURL, err)
-	}
-	s := newSession(client, ua.SecurityPolicyURINone)
-	defer s.Close()
-	if err := client.Dial(ctx); err != nil {
 		return nil, nil, fmt.Errorf("connect to %s: %w", endpointURL, err)
 	}
+	defer s.Close()
 	found, err := Call[*ua.FindServersResponse](ctx, s, &ua.FindServersRequest{EndpointURL: endpointURL})
 	if err != nil {
 		return nil, nil, fmt.Errorf("find servers at %s: %w", endpointURL, err)
@@ -185,13 +184,26 @@ func Discover(ctx context.Context, endpointURL string) (servers []*ua.Applicatio
 // Policy returns the URI of the security policy that the session is under.
 func (s *Session) Policy() string { return s.policy }
 
-// Read reads the values of nodes, in one request, with both timestamps.
+// Timeout returns how long the server keeps the session if nothing is sent.
+func (s *Session) Timeout() time.Duration { return s.timeout }
+
+// Done is closed when the connection has ended, by Close or otherwise. That a server has dropped
+// the session alone shows in the status of the next request.
+func (s *Session) Done() <-chan struct{} { return s.channel.Done() }
+
+// Err is nil until Done is closed, and then says why: see [channel.Client.Err].
+func (s *Session) Err() error { return s.channel.Err() }
+
+// Read reads the values of nodes, in one request, with both timestamps. A structure of a type that
+// is not known here has a wire.Raw as its value.
 func (s *Session) Read(ctx context.Context, nodes ...*ua.NodeID) ([]*ua.DataValue, error) {
-	request := &ua.ReadRequest{TimestampsToReturn: ua.TimestampsToReturnBoth}
-	for _, n := range nodes {
-		request.NodesToRead = append(request.NodesToRead, &ua.ReadValueID{NodeID: n, AttributeID: ua.AttributeIDValue})
+	request := &ua.ReadRequest{TimestampsToReturn: ua.TimestampsToReturnBoth, NodesToRead: make([]*ua.ReadValueID, len(nodes))}
+	items := make([]ua.ReadValueID, len(nodes))
+	for i, n := range nodes {
+		items[i] = ua.ReadValueID{NodeID: n, AttributeID: ua.AttributeIDValue}
+		request.NodesToRead[i] = &items[i]
 	}
-	response, err := whole(ctx, s, func(ctx context.Context) (*ua.ReadResponse, error) { return s.client.Read(ctx, request) })
+	response, err := Call[*ua.ReadResponse](ctx, s, request)
 	if err != nil {
 		return nil, err
 	}
@@ -201,68 +213,30 @@ func (s *Session) Read(ctx context.Context, nodes ...*ua.NodeID) ([]*ua.DataValu
 	return response.Results, nil
 }
 
-// Call sends a request of any other service and returns its response, which is of type R or an error. The request belongs to
-// the session from then on: it may be read even after the context has ended.
+// Call sends a request of any other service and returns its response, which is of type R or an
+// error. A ServiceResult that is not Good is returned as the error.
 func Call[R ua.Response](ctx context.Context, s *Session, request ua.Request) (R, error) {
-	return whole(ctx, s, func(ctx context.Context) (response R, err error) {
-		err = s.client.Send(ctx, request, func(got ua.Response) error {
-			r, ok := got.(R)
-			if !ok {
-				return fmt.Errorf("%T answered with %T: %w", request, got, ua.StatusBadUnknownResponse)
-			}
-			response = r
-			return nil
-		})
-		return response, err
-	})
+	got, err := s.channel.Call(ctx, s.token, request)
+	response, ok := got.(R)
+	if err == nil && !ok {
+		err = fmt.Errorf("%T answered with %T: %w", request, got, ua.StatusBadUnknownResponse)
+	}
+	return response, err
 }
 
-// whole makes a request that is sent wholly or not at all, whenever ctx ends: see the package. One whose caller has gone
-// ends with its answer, the request time-out, or Close.
-func whole[R any](ctx context.Context, s *Session, request func(context.Context) (R, error)) (R, error) {
-	type answer struct {
-		response R
-		err      error
-	}
-	var none R
-	if err := ctx.Err(); err != nil {
-		return none, err
-	}
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
-		return none, ctx.Err()
-	}
-	answered := make(chan answer, 1)
-	go func() {
-		var a answer
-		defer func() {
-			<-s.slots
-			answered <- a
-		}()
-		defer guard(&a.err)
-		a.response, a.err = request(context.WithoutCancel(ctx))
-	}()
-	select {
-	case a := <-answered:
-		return a.response, a.err
-	case <-ctx.Done():
-		return none, ctx.Err()
-	}
+// Send sends a request and does not wait for its response. Unless it returns an error, answer is
+// called once, in the order in which responses arrive: see [channel.Client.Send] for its rules.
+func (s *Session) Send(ctx context.Context, request ua.Request, answer func(ua.Response, error)) error {
+	return s.channel.Send(ctx, s.token, request, answer)
 }
 
 // Close ends the session and the connection, whatever state they are in, within CloseTimeout.
 func (s *Session) Close() {
-	var err error
-	defer guard(&err)
-	ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout)
-	defer cancel()
-	_ = s.client.Close(ctx) // It has nothing to say: everything in it is best effort.
-}
-
-// guard turns a panic of the client into an error: what a server answers must never end this process.
-func guard(err *error) {
-	if r := recover(); r != nil {
-		*err = fmt.Errorf("the client panicked: %v", r)
+	if s.token != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout)
+		defer cancel()
+		// If it fails, the session ends by its time-out.
+		_, _ = s.channel.Call(ctx, s.token, &ua.CloseSessionRequest{DeleteSubscriptions: true})
 	}
+	s.channel.Close()
 }

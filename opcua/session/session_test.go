@@ -175,13 +175,3 @@ func TestEncryptionNeedsACertificate(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func TestGuardTurnsAPanicIntoAnError(t *testing.T) {
-	call := func() (err error) {
-		defer guard(&err)
-		panic("nil pointer")
-	}
-	if err := call(); err == nil || err.Error() != "the client panicked: nil pointer" {
-		t.Errorf("%v", err)
-	}
-}

@@ -20,6 +20,8 @@ type decoder struct {
 	lim   Limits
 	// tokens is what the connection remembers, nil if there is none.
 	tokens *Tokens
+	// lenient is set for responses: see DecodeResponse.
+	lenient bool
 
 	failed bool
 	status ua.StatusCode
@@ -199,7 +201,7 @@ func (d *decoder) str() string {
 		return ""
 	}
 	b := d.take(n)
-	if !utf8.Valid(b) {
+	if !d.lenient && !utf8.Valid(b) {
 		d.fail(ua.StatusBadDecodingError, "string is not UTF-8")
 		return ""
 	}

@@ -80,13 +80,22 @@ func (d *decoder) extensionBody(e *extensionBlock) {
 	if n < 0 {
 		return
 	}
-	typ := extensionType(&e.id.node)
-	if typ == nil {
-		if raw := d.take(n); d.charge(n) {
-			e.ext.Value = Raw(append(make([]byte, 0, n), raw...))
+	if typ := extensionType(&e.id.node); typ != nil {
+		start := d.off
+		d.structure(e, typ, n)
+		if !d.failed || !d.lenient || d.status != ua.StatusBadDecodingError {
+			return
 		}
-		return
+		// The length of the body is known, so the rest of the response is still of use.
+		d.failed, d.path, d.off = false, "", start
 	}
+	if raw := d.take(n); d.charge(n) {
+		e.ext.Value = Raw(append(make([]byte, 0, n), raw...))
+	}
+}
+
+// structure decodes the next n bytes as the body of a known type.
+func (d *decoder) structure(e *extensionBlock, typ reflect.Type, n int) {
 	p := planOf(typ)
 	if n < p.min {
 		d.fail(ua.StatusBadDecodingError, "ExtensionObject "+typ.Name()+" is too short")
@@ -98,7 +107,11 @@ func (d *decoder) extensionBody(e *extensionBlock) {
 	whole := d.b
 	d.b = d.b[:d.off+n]
 	v := reflect.New(typ)
-	p.dec(d, v.Elem())
+	if changes, ok := v.Interface().(*ua.DataChangeNotification); ok {
+		d.dataChanges(changes)
+	} else {
+		p.dec(d, v.Elem())
+	}
 	if d.failed {
 		d.within(typ.Name())
 	} else if d.left() != 0 {

@@ -69,21 +69,6 @@ func (d *decoder) newRequestHeader() *ua.RequestHeader {
 	return d.requestHeader(new(headerBlock))
 }
 
-func (d *decoder) newResponseHeader() *ua.ResponseHeader {
-	if !d.charge(sizeHeader) {
-		return nil
-	}
-	h := &ua.ResponseHeader{
-		Timestamp:          d.time(),
-		RequestHandle:      d.u32(),
-		ServiceResult:      ua.StatusCode(d.u32()),
-		ServiceDiagnostics: d.newDiagnosticInfo(),
-	}
-	h.StringTable = elements[[]string](d, minString, d.str)
-	h.AdditionalHeader = d.newExtensionObject()
-	return h
-}
-
 func (d *decoder) readRequest() *ua.ReadRequest {
 	r := new(readBlock)
 	r.req.RequestHeader = d.requestHeader(&r.hdr)

@@ -55,6 +55,8 @@ var messages = []any{
 var (
 	messageIDs   = map[reflect.Type]uint16{} // pointer type → id of the binary encoding
 	requestTypes = map[uint16]reflect.Type{} // id of the binary encoding → structure type
+	// responseTypes is the same for responses, ServiceFault among them.
+	responseTypes = map[uint16]reflect.Type{}
 )
 
 func init() {
@@ -63,6 +65,8 @@ func init() {
 		messageIDs[reflect.TypeOf(m)] = typeID
 		if _, ok := m.(ua.Request); ok {
 			requestTypes[typeID] = reflect.TypeOf(m).Elem()
+		} else {
+			responseTypes[typeID] = reflect.TypeOf(m).Elem()
 		}
 	}
 }

@@ -67,7 +67,7 @@ type Limits struct {
 	// MaxDepth is how deep Variants, DiagnosticInfos, DataValues and
 	// ExtensionObjects may be nested; Part 6 §5.2.2 asks decoders for 100.
 	MaxDepth int
-	// MaxMemory is how many bytes the decoded message may take. A message may
+	// MaxMemory is how many bytes the decoded message may take. A request may
 	// also not take more than 16 KiB and 32 times its length, which bounds the
 	// amplification of tiny elements: an empty DataValue is one byte on the wire
 	// and more than a hundred in memory.

@@ -1,18 +1,16 @@
-package main
+package session
 
 import (
 	"context"
 	"crypto/rsa"
 	"crypto/x509"
 	"net"
-	"strings"
 	"testing"
 
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/channel"
 	"quorate/opcua/server"
-	"quorate/opcua/session"
 	"quorate/opcua/space"
 	"quorate/testkit"
 )
@@ -47,14 +45,12 @@ func serveAs(t *testing.T, uri string, der []byte, key *rsa.PrivateKey) string {
 	return "opc.tcp://" + l.Addr().String()
 }
 
-// TestClientAndOddCertificates is here since this program, and no package, lets crypto/x509 take
-// negative serial numbers.
 func TestClientAndOddCertificates(t *testing.T) {
 	key := testkit.RSAKey(t, 2048)
-	connect := func(url string, own []byte) error {
+	connect := func(url string, own []byte, anyHost bool) error {
 		ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 		defer cancel()
-		s, err := session.Open(ctx, url, session.Options{Certificate: own, Key: key, RequestTimeout: testkit.Patience})
+		s, err := Open(ctx, url, Options{Certificate: own, Key: key, AllowMismatch: anyHost, RequestTimeout: testkit.Patience})
 		if err == nil {
 			s.Close()
 		}
@@ -62,21 +58,19 @@ func TestClientAndOddCertificates(t *testing.T) {
 	}
 	plain := testkit.NewCertificate(t, "urn:plain", nil, key, func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} }).Raw
 	plainURL := serveAs(t, "urn:plain", plain, key)
-	usable := map[string]bool{"blank in the path": true, "capital scheme": true, "no scheme": true, "negative serial number": true}
 	for name, o := range testkit.Oddities() {
 		if o.Host == "" {
 			o.Host = "localhost"
 		}
 		odd := testkit.OddCertificate(t, o, nil, key)
-		if err := connect(plainURL, odd); err != nil {
+		if err := connect(plainURL, odd, false); err != nil {
 			t.Errorf("%s, as the client's own: %v", name, err)
 		}
 		url := serveAs(t, o.URI, odd, key)
-		if err := connect(url, nil); err != nil {
+		if err := connect(url, nil, false); err != nil {
 			t.Errorf("%s, as the server's, without security: %v", name, err)
 		}
-		err := connect(url, plain)
-		if usable[name] != (err == nil) || err != nil && (!strings.Contains(err.Error(), "x509: ") || !strings.Contains(err.Error(), "a new one")) {
+		if err := connect(url, plain, o.Host != "localhost"); err != nil {
 			t.Errorf("%s, as the server's: %v", name, err)
 		}
 	}
