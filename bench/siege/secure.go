@@ -69,37 +69,39 @@ func invalidOPN(a *attacker) ([]byte, error) {
 	return client.OpenMessage(&client.Identity{Certificate: a.Trusted.Certificate, Key: key}, a.Server)
 }
 
-// strangers are messages with a different certificate each.
-var strangers struct {
-	once     sync.Once
-	messages [][]byte
-	err      error
+// strangers are messages with a different certificate each. Each is made when it is first needed:
+// all of them take longer than a short attack lasts.
+var strangers [manyStrangers]struct {
+	once    sync.Once
+	message []byte
+	err     error
 }
 
 func manyCertificates(ctx context.Context, a *attacker) error {
-	strangers.once.Do(func() {
-		template, err := x509.ParseCertificate(a.Stranger.Certificate)
-		for i := 0; err == nil && i < manyStrangers; i++ {
-			template.SerialNumber = big.NewInt(int64(i + 1))
-			who := &client.Identity{Key: a.Stranger.Key}
-			if who.Certificate, err = x509.CreateCertificate(rand.Reader, template, template, who.Key.Public(), who.Key); err != nil {
-				break
-			}
-			var m []byte
-			m, err = client.OpenMessage(who, a.Server)
-			strangers.messages = append(strangers.messages, m)
+	for i := range strangers {
+		s := &strangers[i]
+		s.once.Do(func() { s.message, s.err = a.strangerMessage(int64(i + 1)) })
+		if s.err != nil {
+			return s.err
 		}
-		strangers.err = err
-	})
-	if strangers.err != nil {
-		return strangers.err
-	}
-	for _, m := range strangers.messages {
-		if err := a.sendOPN(ctx, m); err != nil {
+		if err := a.sendOPN(ctx, s.message); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (a *attacker) strangerMessage(serial int64) ([]byte, error) {
+	template, err := x509.ParseCertificate(a.Stranger.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	template.SerialNumber = big.NewInt(serial)
+	who := &client.Identity{Key: a.Stranger.Key}
+	if who.Certificate, err = x509.CreateCertificate(rand.Reader, template, template, who.Key.Public(), who.Key); err != nil {
+		return nil, err
+	}
+	return client.OpenMessage(who, a.Server)
 }
 
 // downgrade asks for channels with less security than there is, or with none that anybody knows.

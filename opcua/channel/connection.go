@@ -351,8 +351,8 @@ func (c *Channel) handleRequest(requestID uint32, body []byte) error {
 	case *ua.OpenSecureChannelRequest, *ua.CloseSecureChannelRequest:
 		err = &wire.Error{Status: ua.StatusBadServiceUnsupported, Header: req.Header(), Reason: "has a message type of its own"}
 	}
-	if err == nil && costly(req) {
-		if err := c.needTurn(); err != nil {
+	if err == nil {
+		if err := c.weigh(req); err != nil {
 			return err
 		}
 	}

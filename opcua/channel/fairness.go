@@ -1,6 +1,7 @@
 package channel
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,11 @@ const (
 	// more than that on a machine with too much to do, which would make everybody busy when it matters most.
 	chunkCost = 20 * time.Microsecond
 	byteCost  = 50 * time.Nanosecond
+
+	// Anybody may ask for discovery, and gets a hundred times the bytes that he sends. A connection
+	// has freeDiscoveries; further ones, of all connections together, are discoveryInterval apart.
+	freeDiscoveries   = 16
+	discoveryInterval = time.Millisecond
 )
 
 // work is what a connection costs. All but turn is the reading goroutine's own.
@@ -31,6 +37,8 @@ type work struct {
 	began bool          // since it last waited for input
 	debt  time.Duration // what it took beyond its share, at the time of paid
 	paid  time.Time
+
+	discoveries int // up to freeDiscoveries
 }
 
 // takeTurn comes before a chunk is handled. It waits if the connection took more than its share, or if the chunk is large.
@@ -80,11 +88,43 @@ func (c *Channel) Yield() {
 	}
 }
 
-// costly tells requests whose length says nothing of their cost.
-func costly(req ua.Request) bool {
+// weigh makes a request wait whose length says nothing of its cost.
+func (c *Channel) weigh(req ua.Request) error {
 	switch req.(type) {
 	case *ua.BrowseRequest, *ua.BrowseNextRequest, *ua.TranslateBrowsePathsToNodeIDsRequest, *ua.CallRequest:
-		return true
+		return c.needTurn()
+	case *ua.GetEndpointsRequest, *ua.FindServersRequest:
+		c.paceDiscovery()
 	}
-	return false
+	return nil
+}
+
+// discoveryPace gives out the times of the discoveries that are not free.
+type discoveryPace struct {
+	mu   sync.Mutex
+	last time.Time
+}
+
+func (p *discoveryPace) reserve() (wait time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	wait = max(p.last.Add(discoveryInterval).Sub(now), 0)
+	p.last = now.Add(wait)
+	return wait
+}
+
+func (c *Channel) paceDiscovery() {
+	if c.work.discoveries < freeDiscoveries {
+		c.work.discoveries++
+		return
+	}
+	c.Yield()
+	c.flush()
+	wait := time.NewTimer(c.server.discovery.reserve())
+	defer wait.Stop()
+	select {
+	case <-wait.C:
+	case <-c.server.done:
+	}
 }

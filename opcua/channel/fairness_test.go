@@ -172,3 +172,25 @@ func TestQueuedBytes(t *testing.T) {
 	s.mu.Unlock()
 	testkit.Eventually(t, "nothing is queued", func() bool { return s.queuedBytes.Load() == 0 })
 }
+
+// TestDiscoveryIsPaced proves that a connection's first discoveries cost no time, and that further
+// ones are an interval apart.
+func TestDiscoveryIsPaced(t *testing.T) {
+	inBubble(t, Limits{}, func(t *testing.T, _ *Server, l *pipeListener, h *echo, _ rejects) {
+		h.serve = func(ch *Channel, requestID uint32, _ ua.Request) { _ = ch.Send(requestID, &ua.GetEndpointsResponse{}) }
+		discover := func(times uint32) time.Duration {
+			c, began := openOn(t, l), time.Now()
+			for id := range times {
+				c.send(c.chunk("MSGF", id+1, encode(t, &ua.GetEndpointsRequest{})))
+				c.response()
+			}
+			return time.Since(began)
+		}
+		if took := discover(freeDiscoveries + 101); took != 100*discoveryInterval {
+			t.Errorf("a flood took %v, want %v", took, 100*discoveryInterval)
+		}
+		if took := discover(freeDiscoveries); took != 0 {
+			t.Errorf("a newcomer waited %v", took)
+		}
+	})
+}

@@ -35,6 +35,7 @@ type Server struct {
 	handshakes   chan struct{} // a place for each concurrent handshake
 	large        chan struct{} // a place for each concurrent large request
 	turns        chan struct{} // a place for each busy connection that may be at work
+	discovery    discoveryPace
 	partialBytes atomic.Int64
 	queuedBytes  atomic.Int64
 	channelID    atomic.Uint32
