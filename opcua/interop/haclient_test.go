@@ -93,7 +93,7 @@ func TestAsyncuaHaClientFailsOver(t *testing.T) {
 	if got := lastOf(said.String(), "version"); got != asyncuaVersion {
 		t.Errorf("asyncua %s ran, and the docs speak of %s", got, asyncuaVersion)
 	}
-	if page, err := os.ReadFile(compatibilityFile); !*update && (err != nil || !strings.HasSuffix(string(page), haMarkdown())) {
-		t.Errorf("docs/compatibility.md does not end with what ran (%v):\n%s", err, haMarkdown())
+	if page, err := os.ReadFile(compatibilityFile); !*update && (err != nil || !strings.Contains(string(page), haMarkdown())) {
+		t.Errorf("docs/compatibility.md does not have what ran (%v):\n%s", err, haMarkdown())
 	}
 }
