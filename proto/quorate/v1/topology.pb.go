@@ -93,9 +93,13 @@ type RedundantSet struct {
 	// 1 to 64 of a-z, 0-9, '-', '_', '.', first a letter or digit; unique in the topology.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// NONE, COLD, WARM or HOT. WARM_ACTIVE is read as WARM.
-	Mode          string              `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`
-	Policies      *RedundancyPolicies `protobuf:"bytes,3,opt,name=policies,proto3" json:"policies,omitempty"`
-	Servers       []*RedundantServer  `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
+	Mode     string              `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	Policies *RedundancyPolicies `protobuf:"bytes,3,opt,name=policies,proto3" json:"policies,omitempty"`
+	Servers  []*RedundantServer  `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
+	// The plant's servers whose nodes the set shows (docs/gateway.md). Only an administrator may publish a change of sources or of the address.
+	Sources []*Source `protobuf:"bytes,5,rep,name=sources,proto3" json:"sources,omitempty"`
+	// It needs the policy stand_in.
+	Address       *SetAddress `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,6 +162,20 @@ func (x *RedundantSet) GetServers() []*RedundantServer {
 	return nil
 }
 
+func (x *RedundantSet) GetSources() []*Source {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *RedundantSet) GetAddress() *SetAddress {
+	if x != nil {
+		return x.Address
+	}
+	return nil
+}
+
 // RedundancyPolicies are the settings of one set, replicated with it.
 type RedundancyPolicies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -183,7 +201,9 @@ type RedundancyPolicies struct {
 	// Mode HOT only: a Backup that is Authoritative advertises 200, so that clients may use it beside the Primary.
 	HotBackupsHealthy bool `protobuf:"varint,8,opt,name=hot_backups_healthy,json=hotBackupsHealthy,proto3" json:"hot_backups_healthy,omitempty"`
 	// Levels that differ from the standard table (docs/redundancy.md), by band.
-	Levels        []*BandLevel `protobuf:"bytes,9,rep,name=levels,proto3" json:"levels,omitempty"`
+	Levels []*BandLevel `protobuf:"bytes,9,rep,name=levels,proto3" json:"levels,omitempty"`
+	// For how long a serving lease lasts: 1 s to 5 s. Absent means 2.5 s in a set with an address, and 5 s in others.
+	LeaseTime     *durationpb.Duration `protobuf:"bytes,10,opt,name=lease_time,json=leaseTime,proto3" json:"lease_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +297,13 @@ func (x *RedundancyPolicies) GetHotBackupsHealthy() bool {
 func (x *RedundancyPolicies) GetLevels() []*BandLevel {
 	if x != nil {
 		return x.Levels
+	}
+	return nil
+}
+
+func (x *RedundancyPolicies) GetLeaseTime() *durationpb.Duration {
+	if x != nil {
+		return x.LeaseTime
 	}
 	return nil
 }
@@ -1625,16 +1652,18 @@ var File_quorate_v1_topology_proto protoreflect.FileDescriptor
 const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/topology.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/origin_settings.proto\"\x97\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/origin_settings.proto\x1a quorate/v1/source_settings.proto\"\x97\x01\n" +
 	"\bTopology\x12,\n" +
 	"\x04sets\x18\x01 \x03(\v2\x18.quorate.v1.RedundantSetR\x04sets\x12,\n" +
 	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12/\n" +
-	"\bsubtrees\x18\x03 \x03(\v2\x13.quorate.v1.SubtreeR\bsubtrees\"\xa5\x01\n" +
+	"\bsubtrees\x18\x03 \x03(\v2\x13.quorate.v1.SubtreeR\bsubtrees\"\x85\x02\n" +
 	"\fRedundantSet\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12:\n" +
 	"\bpolicies\x18\x03 \x01(\v2\x1e.quorate.v1.RedundancyPoliciesR\bpolicies\x125\n" +
-	"\aservers\x18\x04 \x03(\v2\x1b.quorate.v1.RedundantServerR\aservers\"\xe9\x02\n" +
+	"\aservers\x18\x04 \x03(\v2\x1b.quorate.v1.RedundantServerR\aservers\x12,\n" +
+	"\asources\x18\x05 \x03(\v2\x12.quorate.v1.SourceR\asources\x120\n" +
+	"\aaddress\x18\x06 \x01(\v2\x16.quorate.v1.SetAddressR\aaddress\"\xa3\x03\n" +
 	"\x12RedundancyPolicies\x12\x1f\n" +
 	"\vmax_servers\x18\x01 \x01(\rR\n" +
 	"maxServers\x12\x14\n" +
@@ -1646,7 +1675,10 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\x0efailover_after\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\rfailoverAfter\x12#\n" +
 	"\revict_clients\x18\a \x01(\tR\fevictClients\x12.\n" +
 	"\x13hot_backups_healthy\x18\b \x01(\bR\x11hotBackupsHealthy\x12-\n" +
-	"\x06levels\x18\t \x03(\v2\x15.quorate.v1.BandLevelR\x06levels\"Q\n" +
+	"\x06levels\x18\t \x03(\v2\x15.quorate.v1.BandLevelR\x06levels\x128\n" +
+	"\n" +
+	"lease_time\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\tleaseTime\"Q\n" +
 	"\tBandLevel\x12\x12\n" +
 	"\x04band\x18\x01 \x01(\tR\x04band\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\rR\aprimary\x12\x16\n" +
@@ -1803,11 +1835,13 @@ var file_quorate_v1_topology_proto_goTypes = []any{
 	(*RollbackTopologyResponse)(nil), // 22: quorate.v1.RollbackTopologyResponse
 	(*Origin)(nil),                   // 23: quorate.v1.Origin
 	(*Subtree)(nil),                  // 24: quorate.v1.Subtree
-	(*durationpb.Duration)(nil),      // 25: google.protobuf.Duration
-	(*Actor)(nil),                    // 26: quorate.v1.Actor
-	(*timestamppb.Timestamp)(nil),    // 27: google.protobuf.Timestamp
-	(*ReadOptions)(nil),              // 28: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),           // 29: quorate.v1.ResponseHeader
+	(*Source)(nil),                   // 25: quorate.v1.Source
+	(*SetAddress)(nil),               // 26: quorate.v1.SetAddress
+	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
+	(*Actor)(nil),                    // 28: quorate.v1.Actor
+	(*timestamppb.Timestamp)(nil),    // 29: google.protobuf.Timestamp
+	(*ReadOptions)(nil),              // 30: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),           // 31: quorate.v1.ResponseHeader
 }
 var file_quorate_v1_topology_proto_depIdxs = []int32{
 	1,  // 0: quorate.v1.Topology.sets:type_name -> quorate.v1.RedundantSet
@@ -1815,52 +1849,55 @@ var file_quorate_v1_topology_proto_depIdxs = []int32{
 	24, // 2: quorate.v1.Topology.subtrees:type_name -> quorate.v1.Subtree
 	2,  // 3: quorate.v1.RedundantSet.policies:type_name -> quorate.v1.RedundancyPolicies
 	4,  // 4: quorate.v1.RedundantSet.servers:type_name -> quorate.v1.RedundantServer
-	25, // 5: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
-	3,  // 6: quorate.v1.RedundancyPolicies.levels:type_name -> quorate.v1.BandLevel
-	0,  // 7: quorate.v1.Generation.topology:type_name -> quorate.v1.Topology
-	26, // 8: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
-	27, // 9: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
-	25, // 10: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
-	28, // 11: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	29, // 12: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 13: quorate.v1.GetTopologyResponse.generation:type_name -> quorate.v1.Generation
-	0,  // 14: quorate.v1.PlanTopologyRequest.topology:type_name -> quorate.v1.Topology
-	29, // 15: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 16: quorate.v1.PlanTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	14, // 17: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
-	11, // 18: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
-	2,  // 19: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
-	12, // 20: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
-	14, // 21: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
-	13, // 22: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
-	0,  // 23: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
-	29, // 24: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 25: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
-	28, // 26: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
-	29, // 27: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 28: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
-	28, // 29: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	29, // 30: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 31: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	29, // 32: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 33: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
-	7,  // 34: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
-	9,  // 35: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
-	15, // 36: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
-	17, // 37: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
-	19, // 38: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
-	21, // 39: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
-	8,  // 40: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
-	10, // 41: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
-	16, // 42: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
-	18, // 43: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
-	20, // 44: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
-	22, // 45: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
-	40, // [40:46] is the sub-list for method output_type
-	34, // [34:40] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	25, // 5: quorate.v1.RedundantSet.sources:type_name -> quorate.v1.Source
+	26, // 6: quorate.v1.RedundantSet.address:type_name -> quorate.v1.SetAddress
+	27, // 7: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
+	3,  // 8: quorate.v1.RedundancyPolicies.levels:type_name -> quorate.v1.BandLevel
+	27, // 9: quorate.v1.RedundancyPolicies.lease_time:type_name -> google.protobuf.Duration
+	0,  // 10: quorate.v1.Generation.topology:type_name -> quorate.v1.Topology
+	28, // 11: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
+	29, // 12: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
+	27, // 13: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
+	30, // 14: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	31, // 15: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 16: quorate.v1.GetTopologyResponse.generation:type_name -> quorate.v1.Generation
+	0,  // 17: quorate.v1.PlanTopologyRequest.topology:type_name -> quorate.v1.Topology
+	31, // 18: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 19: quorate.v1.PlanTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
+	14, // 20: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
+	11, // 21: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
+	2,  // 22: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
+	12, // 23: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
+	14, // 24: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
+	13, // 25: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
+	0,  // 26: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
+	31, // 27: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 28: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
+	30, // 29: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
+	31, // 30: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 31: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
+	30, // 32: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	31, // 33: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 34: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
+	31, // 35: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 36: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
+	7,  // 37: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
+	9,  // 38: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
+	15, // 39: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
+	17, // 40: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
+	19, // 41: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
+	21, // 42: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
+	8,  // 43: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
+	10, // 44: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
+	16, // 45: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
+	18, // 46: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
+	20, // 47: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
+	22, // 48: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
+	43, // [43:49] is the sub-list for method output_type
+	37, // [37:43] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_topology_proto_init() }
@@ -1871,6 +1908,7 @@ func file_quorate_v1_topology_proto_init() {
 	file_quorate_v1_header_proto_init()
 	file_quorate_v1_options_proto_init()
 	file_quorate_v1_origin_settings_proto_init()
+	file_quorate_v1_source_settings_proto_init()
 	file_quorate_v1_topology_proto_msgTypes[9].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_v1_topology_proto_msgTypes[21].OneofWrappers = []any{}
