@@ -1,0 +1,131 @@
+// Package plant is a simulated tank line with an OPC UA server of its own: the source of `quorate
+// dev`, and a quick one for tests. It has no security, and everybody may write, so it belongs on
+// loopback.
+package plant
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gopcua/opcua/id"
+	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/channel"
+	"quorate/opcua/nodeset"
+	"quorate/opcua/server"
+	"quorate/opcua/space"
+)
+
+const (
+	// Namespace is the URI of the tags. Their identifiers are their paths: Tank1.Level.
+	Namespace = "urn:quorate:demo:plant"
+	// Tick is the time between two steps of the simulation.
+	Tick = 100 * time.Millisecond
+
+	applicationURI = "urn:quorate:demo:plc"
+	stopLimit      = 5 * time.Second
+)
+
+// Config says where a Plant listens, and how it behaves.
+type Config struct {
+	// Address is HOST:PORT.
+	Address string
+	// Before are namespaces that stand before Namespace, whose index is 2 without them.
+	Before []string
+	// Still leaves all tags as they are, but for what is written or Set.
+	Still bool
+	// Written is told of each write before it takes effect, and may refuse it. Nil takes all.
+	Written func(tag string, value any) ua.StatusCode
+}
+
+// Plant is a running tank line.
+type Plant struct {
+	cfg      Config
+	index    uint16
+	tags     map[string]*tag // never changed once it runs
+	space    *space.Space
+	server   *server.Server
+	listener net.Listener
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+}
+
+// Start returns a plant that listens. It has to be ended with Stop.
+func Start(cfg Config) (*Plant, error) {
+	p := &Plant{cfg: cfg, index: uint16(2 + len(cfg.Before)), tags: map[string]*tag{}}
+	if err := p.makeSpace(); err != nil {
+		return nil, fmt.Errorf("plant: %w", err)
+	}
+	var err error
+	if p.listener, err = net.Listen("tcp", cfg.Address); err != nil {
+		return nil, fmt.Errorf("plant: %w", err)
+	}
+	p.server, err = server.New(server.Config{
+		ApplicationURI: applicationURI, ProductURI: applicationURI, ApplicationName: "Tank line", Space: p.space,
+		Offers: []channel.SecurityOffer{{PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone}},
+		Authenticate: func(server.Credentials) (server.Identity, ua.StatusCode) {
+			return server.Identity{Role: server.RoleOperator}, ua.StatusOK
+		},
+	})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("plant: %w", err), p.listener.Close())
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	p.cancel = cancel
+	p.running.Go(func() { _ = p.server.Serve(p.listener) }) // Clients see it if it ends early.
+	if !cfg.Still {
+		p.running.Go(func() { p.simulate(ctx) })
+	}
+	return p, nil
+}
+
+// URL is that of its endpoint.
+func (p *Plant) URL() string { return "opc.tcp://" + p.listener.Addr().String() }
+
+// Stats returns what its server has: sessions, subscriptions and monitored items.
+func (p *Plant) Stats() server.Stats { return p.server.Stats() }
+
+// Stop ends all connections and the simulation. It may be called again.
+func (p *Plant) Stop() error {
+	p.cancel()
+	ctx, cancel := context.WithTimeout(context.Background(), stopLimit)
+	defer cancel()
+	err := p.server.Shutdown(ctx)
+	p.running.Wait()
+	return err
+}
+
+func (p *Plant) makeSpace() error {
+	standard, err := nodeset.New(nodeset.Options{})
+	if err != nil {
+		return err
+	}
+	table := space.NewTable()
+	namespaces := slices.Concat([]string{space.NamespaceUA, applicationURI}, p.cfg.Before, []string{Namespace})
+	if p.space, err = space.New(namespaces, table, standard); err != nil {
+		return err
+	}
+	return table.Edit(func(edit *space.Edit) error {
+		for number, v := range map[uint32]any{
+			id.Server_NamespaceArray: namespaces, id.Server_ServerArray: []string{applicationURI},
+			id.Server_ServerStatus_State: int32(ua.ServerStateRunning), id.Server_ServiceLevel: byte(255),
+		} {
+			node, ok := standard.Node(space.NumericKey(0, number))
+			if !ok {
+				return fmt.Errorf("namespace 0 has no node i=%d", number)
+			}
+			own := *node
+			if own.Value, err = space.Constant(v); err != nil {
+				return err
+			}
+			edit.Put(&own)
+		}
+		p.addLine(edit)
+		return nil
+	})
+}
