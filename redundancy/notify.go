@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Subscribe calls fn after the level moved, and after what is known of a peer changed, until cancel is called. fn must not
+// Subscribe calls fn after the level moved, the right came or went, or what is known of a peer changed, until cancel is called. fn must not
 // block; it runs on a goroutine of the manager, without locks. It may be called once more while it is cancelled.
 func (m *Manager) Subscribe(fn func()) (cancel func()) {
 	id := &fn
@@ -25,14 +25,14 @@ func (m *Manager) Subscribe(fn func()) (cancel func()) {
 // notify tells the subscribers if something moved since they were told last.
 func (m *Manager) notify() {
 	m.notifying.Lock()
-	level, peers := m.Level(), m.probes.version.Load()
+	level, peers, term := m.Level(), m.probes.version.Load(), m.Right().Term
 	before := m.advertised
 	moved := !level.Equal(before)
-	if !moved && peers == m.peersSeen {
+	if !moved && peers == m.peersSeen && term == m.termSeen {
 		m.notifying.Unlock()
 		return
 	}
-	m.advertised, m.peersSeen = level, peers
+	m.advertised, m.peersSeen, m.termSeen = level, peers, term
 	if moved {
 		m.history.note(before, level, m.now())
 	}

@@ -172,6 +172,7 @@ type Manager struct {
 	notifying   sync.Mutex // guards what follows
 	advertised  Level
 	peersSeen   uint64
+	termSeen    uint64
 	subscribers map[*func()]struct{}
 }
 
@@ -182,6 +183,7 @@ type judgement struct {
 	inputs            Inputs
 	lease             lease
 	epoch             uint64
+	hold              hold
 
 	healthy     Level // while the Healthy part of the lease runs
 	confirmed   Level // while the lease runs
@@ -329,10 +331,7 @@ func (m *Manager) stalled() bool {
 // was, for neither the revision nor the version has moved up to the later comparison, and neither ever moves back; and the clock is read
 // last, so that the lease ran then, too. So a call that begins after a step down was judged can't return a level of before.
 func (m *Manager) Level() Level {
-	j := m.judgement.Load()
-	if j == nil || j.revision != m.group.Local().State.Revision() || j.version != m.inputsVersion() {
-		j = m.compute()
-	}
+	j := m.current()
 	if m.group.Diverged() {
 		return j.diverged
 	}
@@ -341,6 +340,15 @@ func (m *Manager) Level() Level {
 		return j.stale
 	}
 	return j.at(now)
+}
+
+// current returns a judgement that was in force at some moment of the call.
+func (m *Manager) current() *judgement {
+	j := m.judgement.Load()
+	if j == nil || j.revision != m.group.Local().State.Revision() || j.version != m.inputsVersion() {
+		j = m.compute()
+	}
+	return j
 }
 
 // inputsVersion changes whenever an input changed that is not in the replicated state. It never moves back.
@@ -367,7 +375,7 @@ func (m *Manager) compute() *judgement {
 	if unanswered && in.Fault == NoFault {
 		in.Fault = Unanswered
 	}
-	if in.Lease, in.Denied = Right, lease.denied; lease.standIn {
+	if in.Lease, in.Denied = Granted, lease.denied; lease.standIn {
 		in.Lease = StandIn
 	}
 	j := &judgement{}
@@ -377,6 +385,7 @@ func (m *Manager) compute() *judgement {
 		*j = judge(in)
 	}
 	j.revision, j.version, j.lease, j.epoch = state.Revision(), version, lease, epoch
+	j.hold = j.holdAfter(last, m.elapsed())
 	m.judgement.Store(j)
 	return j
 }
@@ -404,7 +413,7 @@ func judge(in Inputs) judgement {
 	}
 	right := StandIn
 	if in.Role == Primary {
-		right = Right
+		right = Granted
 	}
 	best := evaluate(NoFault, right)
 	j.wants = in.Set != "" && best.Value >= Healthy && (in.Role == Primary || in.Policies.StandIn != 0)

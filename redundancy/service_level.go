@@ -40,8 +40,8 @@ const (
 	NoLease Lease = iota
 	// Confirmed: the group confirms the server's role; the right to Healthy levels is not the server's.
 	Confirmed
-	// Right: the server may advertise the Healthy levels of its role.
-	Right
+	// Granted: the server may advertise the Healthy levels of its role.
+	Granted
 	// StandIn: a Backup may advertise the level of a stand-in, because the group confirms that the Primary is gone.
 	StandIn
 	leaseCount

@@ -42,7 +42,7 @@ var policyCases = []struct {
 	{"hot hold", Policies{HotBackupsHealthy: true, Hold: true}},
 }
 
-var leaseNames = [leaseCount]string{NoLease: "none", Confirmed: "confirmed", Right: "right", StandIn: "standIn"}
+var leaseNames = [leaseCount]string{NoLease: "none", Confirmed: "confirmed", Granted: "right", StandIn: "standIn"}
 
 // everyInput calls fn with every combination of inputs. row names those that a row of the golden table has, class is the worst of what wins over
 // everything else, and column is which of the rest are set.
@@ -195,7 +195,7 @@ func TestTheLowestBandThatAppliesWins(t *testing.T) {
 		if l.Value == 0 && !in.Maintenance {
 			t.Errorf("%s: 0 without maintenance", name)
 		}
-		if exempt := in.Policies.Hold || !primary && in.Policies.HotBackupsHealthy; l.Value >= Healthy && in.Lease < Right && !exempt {
+		if exempt := in.Policies.Hold || !primary && in.Policies.HotBackupsHealthy; l.Value >= Healthy && in.Lease < Granted && !exempt {
 			t.Errorf("%s: %d without the right to it", name, l.Value)
 		}
 		if standsIn := !primary && l.Value == in.Policies.StandIn && l.Value != 0; standsIn != (l.Band <= Isolated && in.Set != "" && l.Value != in.Policies.Value(l.Band, l.Role)) {
@@ -229,7 +229,7 @@ func TestReasonsNameEverythingThatAppliesLowestFirst(t *testing.T) {
 		in   Inputs
 		want []string
 	}{
-		{Inputs{Set: "s", Role: Primary, Peers: []string{"b"}, Lease: Right}, nil},
+		{Inputs{Set: "s", Role: Primary, Peers: []string{"b"}, Lease: Granted}, nil},
 		{Inputs{Set: "s", Role: Backup, Peers: []string{"a", "c"}, Unreachable: []string{"a"}, Lease: Confirmed}, []string{"unreachable: a"}},
 		{Inputs{Set: "s", Role: Backup, Peers: []string{"a"}, Unreachable: []string{"a"}, Lease: Confirmed},
 			[]string{"isolated: no peer of the set is reachable: a"}},
@@ -242,8 +242,8 @@ func TestReasonsNameEverythingThatAppliesLowestFirst(t *testing.T) {
 		{Inputs{Set: "s", Role: Backup, Peers: []string{"a"}, Unreachable: []string{"a"}, Lease: StandIn, Policies: Policies{StandIn: 210}}, []string{
 			"isolated: no peer of the set is reachable: a", "stand-in: the group confirms that the Primary is gone",
 		}},
-		{Inputs{Set: "s", Role: Primary, Maintenance: true, Lease: Right}, []string{"maintenance: declared by an operator"}},
-		{Inputs{Set: "s", Role: Primary, Fault: Diverged, Lease: Right, Inconsistencies: []string{"x", "y"}}, []string{
+		{Inputs{Set: "s", Role: Primary, Maintenance: true, Lease: Granted}, []string{"maintenance: declared by an operator"}},
+		{Inputs{Set: "s", Role: Primary, Fault: Diverged, Lease: Granted, Inconsistencies: []string{"x", "y"}}, []string{
 			"diverged: this member's state differs from the group's", "x", "y",
 		}},
 		{Inputs{}, []string{"witness: in no redundant set"}},

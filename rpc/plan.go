@@ -35,7 +35,7 @@ type predicted struct {
 func plannedLevel(set *quoratev1.RedundantSet, server *quoratev1.RedundantServer, in redundancy.Inputs) predicted {
 	in.Set, in.Role, in.Policies, in.Lease = set.GetId(), server.GetRole(), redundancy.PoliciesOf(set), redundancy.Confirmed
 	if server.GetRole() == fsm.RolePrimary {
-		in.Lease = redundancy.Right
+		in.Lease = redundancy.Granted
 	}
 	level := redundancy.Evaluate(in)
 	return predicted{&quoratev1.PlannedLevel{Set: set.GetId(), Server: server.GetMember(), Role: server.GetRole(), Level: uint32(level.Value)}, level.Band}

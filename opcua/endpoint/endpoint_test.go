@@ -18,7 +18,7 @@ import (
 	"quorate/redundancy"
 )
 
-var healthyPrimary = redundancy.Inputs{Generation: 1, Set: "line-a", Role: redundancy.Primary, Peers: []string{"m2"}, Lease: redundancy.Right}
+var healthyPrimary = redundancy.Inputs{Generation: 1, Set: "line-a", Role: redundancy.Primary, Peers: []string{"m2"}, Lease: redundancy.Granted}
 
 // values reads nodes and returns their values; those that aren't Good are their status.
 func values(t testing.TB, cfg uaclient.Config, nodes ...string) []any {
