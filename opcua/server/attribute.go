@@ -8,16 +8,23 @@ import (
 
 // The Attribute service set (Part 4 §5.10).
 
+// checkRead says what is wrong with a Read as a whole.
+func (v *services) checkRead(r *ua.ReadRequest) ua.StatusCode {
+	switch status := v.engine.operations(len(r.NodesToRead)); {
+	case status != ua.StatusOK:
+		return status
+	case !(r.MaxAge >= 0): // NaN too
+		return ua.StatusBadMaxAgeInvalid
+	case !validTimestamps(r.TimestampsToReturn):
+		return ua.StatusBadTimestampsToReturnInvalid
+	}
+	return ua.StatusOK
+}
+
 // read reads attributes. Values are always read from their source, so every MaxAge is satisfied.
 func (v *services) read(in scope, s *session, r *ua.ReadRequest) (ua.Response, ua.StatusCode) {
-	if status := v.engine.operations(len(r.NodesToRead)); status != ua.StatusOK {
+	if status := v.checkRead(r); status != ua.StatusOK {
 		return nil, status
-	}
-	if !(r.MaxAge >= 0) { // NaN too
-		return nil, ua.StatusBadMaxAgeInvalid
-	}
-	if !validTimestamps(r.TimestampsToReturn) {
-		return nil, ua.StatusBadTimestampsToReturnInvalid
 	}
 	ctx := space.ReadContext{Now: v.engine.wall(), Access: s.access()}
 	if len(r.NodesToRead) > 1 {

@@ -33,6 +33,7 @@ type errand struct {
 	req      ua.Request
 	bytes    int
 	deadline time.Time
+	reply    chan<- outcome // of one that is part of a trip: takes the answer in place of the client
 
 	ctx    context.Context // ends with the stay, by Cancel, or once the answer is settled
 	settle context.CancelCauseFunc
@@ -63,13 +64,13 @@ type errands struct {
 	sessions int
 }
 
-// startErrand queues a request and returns answeredLater, or says why not.
-func (v *services) startErrand(s *session, ch secureChannel, requestID uint32, req ua.Request) ua.StatusCode {
+// queueErrand queues a request and returns answeredLater, or says why not.
+func (v *services) queueErrand(s *session, e errand) ua.StatusCode {
 	limit := errandTimeout
-	if hint := time.Duration(req.Header().TimeoutHint) * time.Millisecond; hint > 0 {
+	if hint := time.Duration(e.req.Header().TimeoutHint) * time.Millisecond; hint > 0 {
 		limit = min(limit, hint)
 	}
-	e := errand{ch: ch, id: requestID, req: req, bytes: max(ch.RequestSize(), minErrandBytes), deadline: time.Now().Add(limit)}
+	e.bytes, e.deadline = max(e.ch.RequestSize(), minErrandBytes), time.Now().Add(limit)
 	all := &v.errands
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -143,7 +144,7 @@ func (v *services) cancelErrands(s *session, handle uint32) (count int) {
 	if st := s.stay; st != nil && len(st.queue) > 0 {
 		first := st.queue[0]
 		if _, call := first.req.(*ua.CallRequest); !call && first.req.Header().RequestHandle == handle && first.ctx.Err() == nil {
-			if first.settle(errCancelled); first.cancelled() {
+			if first.settle(errCancelled); first.cancelled() && first.reply == nil {
 				count++
 			}
 		}
@@ -160,9 +161,20 @@ func (v *services) cancelErrands(s *session, handle uint32) (count int) {
 	all.mu.Unlock()
 	for _, e := range dropped {
 		e.settle(errCancelled)
-		v.answer(e.ch, s, e.id, e.req, nil, ua.StatusBadRequestCancelledByClient)
+		v.answerErrand(s, e, nil, ua.StatusBadRequestCancelledByClient)
+		if e.reply == nil {
+			count++
+		}
 	}
-	return count + len(dropped)
+	return count
+}
+
+func (v *services) answerErrand(s *session, e errand, resp ua.Response, status ua.StatusCode) {
+	if e.reply != nil {
+		e.reply <- outcome{resp, status}
+		return
+	}
+	v.answer(e.ch, s, e.id, e.req, resp, status)
 }
 
 func (e errand) cancelled() bool { return errors.Is(context.Cause(e.ctx), errCancelled) }
@@ -183,6 +195,9 @@ func (v *services) runErrand(s *session, st *stay, e errand) {
 		if r := recover(); r != nil {
 			v.logger.Error("A request ended in a panic.", "remote", e.ch.RemoteAddr(), "panic", r, "stack", string(debug.Stack()))
 			e.ch.Close(ua.StatusBadTCPInternalError)
+			if e.reply != nil {
+				close(e.reply)
+			}
 		}
 	}()
 	ctx, cancel := context.WithDeadline(e.ctx, e.deadline)
@@ -198,5 +213,5 @@ func (v *services) runErrand(s *session, st *stay, e errand) {
 	} else if st.ctx.Err() != nil {
 		status = ua.StatusBadRequestInterrupted // Whoever is at the other end now may be another user.
 	}
-	v.answer(e.ch, s, e.id, e.req, resp, status)
+	v.answerErrand(s, e, resp, status)
 }

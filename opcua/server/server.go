@@ -6,7 +6,8 @@
 //
 // A request comes in on the goroutine that reads its connection and is answered on it, one service set per file. Nothing but
 // discovery is served without a session that was activated on the channel by which the request comes. Requests that
-// concern the [Branch] may take long, and are answered on a goroutine of their session (errand.go).
+// concern the [Branch] may take long, and are answered on a goroutine of their session (errand.go). Each
+// request that waits for a [Remote] server has a goroutine of its own (remote_trip.go).
 //
 // Subscriptions have no goroutines. One schedule, on one goroutine, has the timers of all of them: of their publishing cycles,
 // of values that have to be sampled, and of the time-outs of sessions. A publisher per session holds its subscriptions
@@ -45,6 +46,9 @@ type Config struct {
 
 	// Branch is a part of it that is slow, and not the same for all users. Nil is none.
 	Branch Branch
+
+	// Remote is the nodes that other servers hold. Nil is none.
+	Remote Remote
 
 	// Offers, Certificate, Verify and Conceal are as in channel.Config.
 	Offers      []channel.SecurityOffer
@@ -164,6 +168,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.channels.Shutdown(ctx)
 	s.services.shutdown() // Of sessions that came while the connections ended.
 	s.services.errands.running.Wait()
+	s.services.trips.running.Wait()
 	s.cancel()
 	s.running.Wait()
 	return err

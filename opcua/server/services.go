@@ -23,6 +23,7 @@ type services struct {
 	sessions   *sessions
 	admission  admission
 	errands    errands
+	trips      trips
 	refusals   refusals
 	signing    chan struct{} // holds one for each connection that is at a signature
 	methods    map[space.Key]method
@@ -106,7 +107,7 @@ func (v *services) serve(ch secureChannel, requestID uint32, req ua.Request) {
 	v.answer(ch, s, requestID, req, resp, status)
 }
 
-// answeredLater is what a request has in place of a status when it was made an errand.
+// answeredLater is what a request has in place of a status when it was made an errand or a trip.
 var answeredLater = ua.StatusGoodCompletesAsynchronously
 
 // answer sends the response to a request, or a fault unless the status is Good. s may be nil.
@@ -143,8 +144,13 @@ func (v *services) inSession(ch secureChannel, s *session, status ua.StatusCode,
 	if !s.bound.Load().identity.allows(req) {
 		return nil, ua.StatusBadUserAccessDenied
 	}
+	if v.cfg.Remote != nil {
+		if t := v.tripFor(s, req); t != nil {
+			return v.startTrip(s, ch, requestID, req, t)
+		}
+	}
 	if v.concernsBranch(s, req) {
-		return nil, v.startErrand(s, ch, requestID, req)
+		return nil, v.queueErrand(s, errand{ch: ch, id: requestID, req: req})
 	}
 	return v.dispatch(scope{space: v.space}, s, req)
 }
@@ -195,7 +201,8 @@ func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, 
 	case *ua.DeleteMonitoredItemsRequest:
 		return s.pub.deleteItems(r)
 	case *ua.CancelRequest:
-		return &ua.CancelResponse{CancelCount: uint32(s.pub.cancelHandle(r.RequestHandle) + v.cancelErrands(s, r.RequestHandle))}, ua.StatusOK
+		n := s.pub.cancelHandle(r.RequestHandle) + v.trips.cancel(s, r.RequestHandle) + v.cancelErrands(s, r.RequestHandle)
+		return &ua.CancelResponse{CancelCount: uint32(n)}, ua.StatusOK
 	}
 	return nil, ua.StatusBadServiceUnsupported
 }

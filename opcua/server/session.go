@@ -58,6 +58,8 @@ type session struct {
 	record sessionRecord
 	points continuations
 	stay   *stay // in the branch, nil before the first request of it; under errands.mu
+
+	travels travels
 }
 
 // binding is a session's tie to a channel. It is never modified.

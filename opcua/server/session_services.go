@@ -197,6 +197,7 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 	}
 	if old != nil && (old.identity != identity || old.named != named) {
 		v.errands.end(s) // What one user has opened is not the next one's.
+		v.trips.end(s)
 		s.pub.userChanged()
 	}
 	s.record.activated(r, identity)
@@ -251,6 +252,7 @@ func (v *services) release(s *session, subscriptions bool) {
 	v.engine.schedule.stop(&s.timer)
 	s.pub.close(subscriptions)
 	v.errands.end(s)
+	v.trips.end(s)
 }
 
 // leafOf returns the first certificate of a chain in DER, or nil. A chain is certificates one after the other (Part 6 §6.2.6).

@@ -122,12 +122,16 @@ func (n *Node) Differs(attr ua.AttributeID) bool {
 // RolePermissions returns what each role may do with a node, as RolePermissionTypes; with a user,
 // only the roles that he has. A nil node gives the defaults of a namespace (Part 5 §6.3.13).
 func (s *Space) RolePermissions(n *Node, user *Access) []*ua.ExtensionObject {
+	return s.rolePermissions(n.Permissions, user)
+}
+
+func (s *Space) rolePermissions(rule func(Access) ua.PermissionType, user *Access) []*ua.ExtensionObject {
 	list := make([]*ua.ExtensionObject, 0, len(s.roles.List))
 	for _, r := range s.roles.List {
 		if user != nil && !user.Has(r) {
 			continue
 		}
-		may := n.Permissions(r.Least)
+		may := rule(r.Least)
 		if may != ua.PermissionTypeNone && r.Least.Role >= s.roles.Inspector {
 			may |= ua.PermissionTypeReadRolePermissions
 		}
@@ -142,14 +146,31 @@ func (s *Space) isPermission(attr ua.AttributeID) bool {
 }
 
 // permission returns one of the three attributes.
-func (s *Space) permission(n *Node, attr ua.AttributeID, a Access) (any, ua.StatusCode) {
+func (s *Space) permission(n *Node, rule func(Access) ua.PermissionType, attr ua.AttributeID, a Access) (any, ua.StatusCode) {
 	switch {
 	case attr == ua.AttributeIDAccessRestrictions:
 		return uint16(n.Restrictions()), ua.StatusOK
 	case attr == ua.AttributeIDUserRolePermissions:
-		return s.RolePermissions(n, &a), ua.StatusOK
+		return s.rolePermissions(rule, &a), ua.StatusOK
 	case a.Role < s.roles.Inspector:
 		return nil, ua.StatusBadUserAccessDenied
 	}
-	return s.RolePermissions(n, nil), ua.StatusOK
+	return s.rolePermissions(rule, nil), ua.StatusOK
+}
+
+// ReadPermission reads one of the three attributes of a node that is not in the space, and has a
+// rule in place of Node.Permissions.
+func (s *Space) ReadPermission(what *ua.ReadValueID, a Access, rule func(Access) ua.PermissionType) *ua.DataValue {
+	if !s.isPermission(what.AttributeID) {
+		return &ua.DataValue{Status: ua.StatusBadAttributeIDInvalid}
+	}
+	v, status := s.permission(nil, rule, what.AttributeID, a)
+	if status != ua.StatusOK {
+		return &ua.DataValue{Status: status}
+	}
+	dv := &ua.DataValue{Value: ua.MustVariant(v)}
+	if what.IndexRange != "" {
+		dv.Value, dv.Status = slice(dv.Value, what.IndexRange)
+	}
+	return dv
 }

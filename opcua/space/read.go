@@ -16,7 +16,7 @@ func (s *Space) Read(ctx ReadContext, dst *ua.DataValue, k Key, attr ua.Attribut
 	if isBad(dst.Status) {
 		dst.Value = nil // A bad status has no value (Part 4 §7.11).
 	}
-	stamp(dst, ctx.Now, ts)
+	Stamp(dst, ctx.Now, ts)
 	dst.UpdateMask()
 }
 
@@ -87,7 +87,7 @@ func (s *Space) readAttribute(n *Node, dst *ua.DataValue, attr ua.AttributeID, a
 	}
 	v, status := n.attribute(attr)
 	if s.isPermission(attr) {
-		v, status = s.permission(n, attr, a)
+		v, status = s.permission(n, n.Permissions, attr, a)
 	}
 	switch {
 	case status != ua.StatusOK:
@@ -126,9 +126,9 @@ func (s *Space) checkEncoding(n *Node, attr ua.AttributeID, enc *ua.QualifiedNam
 	return ua.StatusBadDataEncodingInvalid
 }
 
-// stamp leaves the timestamps that were asked for (Part 4 §7.40). Only values have a source timestamp, and the value
+// Stamp leaves the timestamps that were asked for (Part 4 §7.40). Only values have a source timestamp, and the value
 // functions of other attributes do not exist, so nothing has to be removed there.
-func stamp(dst *ua.DataValue, now time.Time, ts ua.TimestampsToReturn) {
+func Stamp(dst *ua.DataValue, now time.Time, ts ua.TimestampsToReturn) {
 	switch ts {
 	case ua.TimestampsToReturnSource, ua.TimestampsToReturnNeither:
 		dst.ServerTimestamp, dst.ServerPicoseconds = time.Time{}, 0
