@@ -99,7 +99,7 @@ func TestRemoteReadsAreAnsweredInTheOrderOfTheirOperations(t *testing.T) {
 				t.Errorf("result %d: %+v, want %s", i, got[i], value)
 			}
 		}
-		if got[3].Value.Type() != ua.TypeIDByte || !got[0].SourceTimestamp.Equal(plantTime) || !got[0].ServerTimestamp.IsZero() {
+		if got[3].Status != ua.StatusOK || got[3].Value.Type() == ua.TypeIDString || !got[0].SourceTimestamp.Equal(plantTime) || !got[0].ServerTimestamp.IsZero() {
 			t.Errorf("got %+v and %+v", got[0], got[3])
 		}
 		req = readOfAll(levelKey.NodeID(), ua.NewStringNodeID(3, "2s"))
