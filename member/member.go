@@ -20,6 +20,7 @@ import (
 
 	"quorate/admin"
 	"quorate/devices"
+	"quorate/gateway"
 	"quorate/leases"
 	"quorate/node"
 	"quorate/opcua/endpoint"
@@ -54,7 +55,8 @@ type Member struct {
 	relay    *relay.Relay
 	registry *registryFeed
 
-	trust *groupTrust
+	trust   *groupTrust
+	gateway *gateway.Gateway
 
 	// stopManager ends the manager's loop.
 	stopManager context.CancelFunc
@@ -136,6 +138,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.manager.Store(manager)
+	p.openGateway(m)
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}
