@@ -74,6 +74,8 @@ type deviation struct {
 	// later were added after a release. They follow the others only where one of them is set, and
 	// the message then begins with 2 in place of 1. So a message without them keeps its bytes.
 	later fieldNames
+	// latest are to later what these are to the others, with a 3.
+	latest fieldNames
 	// marks make the message begin with 2 where they are set, and are not written.
 	marks fieldNames
 	// trailing follow the others, each only where it is set.
@@ -84,9 +86,9 @@ type deviation struct {
 
 // layout is the encoding of one type of message.
 type layout struct {
-	bare                           bool
-	fields, later, marks, trailing []field
-	sortedBy                       protoreflect.FieldDescriptor
+	bare                                   bool
+	fields, later, latest, marks, trailing []field
+	sortedBy                               protoreflect.FieldDescriptor
 	// oneof follows the fields; choices are its fields, by index in the message.
 	oneof   protoreflect.OneofDescriptor
 	choices []field
@@ -150,6 +152,7 @@ func (t layoutTable) add(message protoreflect.MessageDescriptor) *layout {
 	}
 	take(d.omitted)
 	l.fields, l.later, l.marks, l.trailing = take(d.first), take(d.later), take(d.marks), take(d.trailing)
+	l.latest = take(d.latest)
 	l.fields = append(l.fields, all...)
 	return l
 }
@@ -159,8 +162,11 @@ func anySet(m protoreflect.Message, fields []field) bool {
 }
 
 func (c *canonical) encode(l *layout, m protoreflect.Message, inList bool) {
-	later := anySet(m, l.later)
+	latest := anySet(m, l.latest)
+	later := latest || anySet(m, l.later)
 	switch {
+	case latest:
+		*c = append(*c, 3)
 	case later || anySet(m, l.marks):
 		*c = append(*c, 2)
 	case l.bare || inList:
@@ -182,6 +188,11 @@ func (c *canonical) encode(l *layout, m protoreflect.Message, inList bool) {
 	}
 	if later {
 		for _, f := range l.later {
+			c.field(f, m)
+		}
+	}
+	if latest {
+		for _, f := range l.latest {
 			c.field(f, m)
 		}
 	}

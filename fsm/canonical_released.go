@@ -10,8 +10,10 @@ var leadersWord = fieldNames{"gates_closed"}
 // digests and fingerprints depend on every row. A new message needs none; a field that is added to
 // a released message has to be listed as later, or the frozen files no longer match.
 var deviations = map[protoreflect.FullName]deviation{
-	// The order of sets, servers, origins and subtrees in a document says nothing.
-	"quorate.v1.RedundantSet":    {sortedBy: "id"},
+	// The order of sets, servers, sources, origins and subtrees in a document says nothing.
+	"quorate.v1.RedundantSet":    {sortedBy: "id", later: fieldNames{"sources", "address"}},
+	"quorate.v1.Source":          {sortedBy: "id"},
+	"quorate.v1.SourceOfMember":  {sortedBy: "member"},
 	"quorate.v1.RedundantServer": {sortedBy: "member"},
 	"quorate.v1.Origin":          {sortedBy: "id"},
 	"quorate.v1.Subtree":         {sortedBy: "path"},
@@ -22,7 +24,7 @@ var deviations = map[protoreflect.FullName]deviation{
 	"quorate.v1.ApplyLease": {marks: fieldNames{"rollout"}},
 	"quorate.v1.RedundancyPolicies": {later: fieldNames{
 		"apply", "stand_in", "quorum_loss", "failover", "failover_after", "evict_clients", "hot_backups_healthy", "levels",
-	}},
+	}, latest: fieldNames{"lease_time"}},
 
 	"quorate.log.v1.MemberRecord":     {bare: true},
 	"quorate.log.v1.GroupRecord":      {bare: true},

@@ -67,8 +67,11 @@ func digestList[K any, M proto.Message](d *digester, records *tree.Map[K, M]) {
 func (c *canonical) fingerprint(cmd *logv1.Command) [sha256.Size]byte {
 	*c = (*c)[:0]
 	c.str(domainCommand)
-	if p := cmd.GetPublishTopology(); declares(p.GetTopology()) {
-		cmd = &logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: withoutOrigins(p)}}
+	if p := cmd.GetPublishTopology(); declares(p.GetTopology()) || needsGateway(p.GetTopology()) {
+		cmd = &logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: withoutGateway(withoutOrigins(p))}}
+	}
+	if p := cmd.GetPublishWithOrigins().GetPublish(); needsGateway(p.GetTopology()) {
+		cmd = &logv1.Command{Body: &logv1.Command_PublishWithOrigins{PublishWithOrigins: &logv1.PublishWithOrigins{Publish: withoutGateway(p)}}}
 	}
 	c.message(cmd)
 	return sha256.Sum256(*c)

@@ -42,16 +42,18 @@ func CheckOrigin(o *quoratev1.Origin) *Refusal {
 	return r
 }
 
-// originChecker walks through one origin, and keeps the first thing that is wrong. It never quotes a
-// field into which somebody may have put a secret.
-type originChecker struct {
-	field   string
-	refusal *Refusal
+// fieldChecker walks through one origin or source, and keeps the first thing that is wrong. It never
+// quotes a field into which somebody may have put a secret.
+type fieldChecker struct {
+	reason, field string
+	refusal       *Refusal
 }
 
-func (v *originChecker) need(ok bool, field, format string, args ...any) {
+type originChecker struct{ fieldChecker }
+
+func (v *fieldChecker) need(ok bool, field, format string, args ...any) {
 	if !ok && v.refusal == nil {
-		v.refusal = invalid(ReasonInvalidOrigin, v.field+"."+field, format, args...)
+		v.refusal = invalid(v.reason, v.field+"."+field, format, args...)
 	}
 }
 
@@ -60,7 +62,7 @@ func normalOrigin(field string, from *quoratev1.Origin) (*quoratev1.Origin, *Ref
 	if from == nil {
 		return nil, invalid(ReasonInvalidOrigin, field, "an origin is required")
 	}
-	v := &originChecker{field: field}
+	v := &originChecker{fieldChecker{reason: ReasonInvalidOrigin, field: field}}
 	o := &quoratev1.Origin{
 		Id: from.GetId(), Type: from.GetType(), Priority: new(uint32(DefaultOriginPriority)),
 		Enabled: new(from.Enabled == nil || from.GetEnabled()), Place: cmp.Or(from.GetPlace(), "/"),
@@ -108,7 +110,7 @@ func (v *originChecker) health(from *quoratev1.OriginHealthSettings) *quoratev1.
 	return h
 }
 
-func (v *originChecker) duration(field string, d *durationpb.Duration, least, most time.Duration) *durationpb.Duration {
+func (v *fieldChecker) duration(field string, d *durationpb.Duration, least, most time.Duration) *durationpb.Duration {
 	if d == nil {
 		return nil
 	}
@@ -262,7 +264,7 @@ func (v *originChecker) secret(field, name string) string {
 	return name
 }
 
-func (v *originChecker) text(field, text string) string {
+func (v *fieldChecker) text(field, text string) string {
 	v.need(len(text) <= MaxTextBytes && printable(text), field, "it must be at most %d bytes, without control characters", MaxTextBytes)
 	return text
 }

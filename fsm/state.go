@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = TrustVersion
+const CommandVersion = GatewayVersion
 
 // resources lists all parts of the state. Snapshots and the digest have them in this order, so a
 // new one goes to the end.
@@ -23,6 +23,7 @@ var resources = []resource{
 	deviceResource,
 	originResource,
 	trustResource,
+	namespaceResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -43,6 +44,7 @@ type State struct {
 	devices     devices
 	origins     origins
 	trust       trust
+	namespaces  namespaces
 }
 
 // New returns the state before the first entry.

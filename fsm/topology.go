@@ -30,7 +30,8 @@ var topologyResource = resource{
 	share:  func(from, to *State) { to.topology = from.topology.snapshot() },
 	commands: []command{
 		publicCommand(1, (*application).publishSets).needing(publishVersion),
-		publicCommand(OriginVersion, (*application).publishWithOrigins),
+		publicCommand(OriginVersion, (*application).publishWithOrigins).needing(originsVersion),
+		publicCommand(GatewayVersion, (*application).publishWithGateway),
 		publicCommand(1, (*application).rollbackTopology),
 		ownCommand(rolloutVersion, (*application).swapRoles),
 	},
@@ -68,10 +69,12 @@ func (t *topologies) setCurrent(g *quoratev1.Generation) {
 }
 
 // publishVersion is the command version that a publish needs: an older member would take no notice
-// of force, policies or origins. Only such a member proposes this command with origins, so that it
-// is refused wherever a newer one leads.
+// of force, policies, origins or sources. Only such a member proposes this command with the last
+// two, so that it is refused wherever a newer one leads.
 func publishVersion(c *logv1.Command) uint32 {
 	switch p := c.GetPublishTopology(); {
+	case needsGateway(p.GetTopology()):
+		return GatewayVersion
 	case declares(p.GetTopology()):
 		return OriginVersion
 	case p.GetForce() || p.GetForceSet() != "" || hasPolicies(p.GetTopology()):
@@ -112,7 +115,7 @@ func (a *application) publish(draft *quoratev1.Topology, rollbackOf uint64, p pu
 		return nil, r
 	}
 	if !p.refounding {
-		if r := a.checkMayDeclare(topology); r != nil {
+		if r := firstRefusal(a.checkMayDeclare(topology), a.checkMayChangeGateway(topology)); r != nil {
 			return nil, r
 		}
 	}

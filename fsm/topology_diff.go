@@ -14,7 +14,8 @@ import (
 )
 
 // Diff returns what changes from one topology to another, by field, ordered by set, then by the fields of the set, then by
-// server; then the origins by id and the subtrees by path. Nil is the empty topology. Where no change is found the digests are equal, for topologies in normal form.
+// source, then by server; then the origins by id and the subtrees by path. Nil is the empty topology.
+// Where no change is found the digests are equal, for topologies in normal form.
 func Diff(before, after *quoratev1.Topology) []*quoratev1.TopologyChange {
 	old, now := fields(before), fields(after)
 	paths := tree.New[fieldPath, struct{}](fieldPath.compare)
@@ -39,6 +40,7 @@ func Diff(before, after *quoratev1.Topology) []*quoratev1.TopologyChange {
 type fieldPath struct {
 	list        int    // The list of the document that it is in; in others than that of sets, set is the id or path.
 	set, server string // server is empty for a field of the set itself.
+	source      string // Only for a field of a source.
 	order       int    // The place of the field in its message.
 	name        string
 }
@@ -60,10 +62,13 @@ func (p fieldPath) compare(q fieldPath) int {
 	if c := strings.Compare(p.server, q.server); c != 0 {
 		return c
 	}
-	return cmp.Or(p.order-q.order, strings.Compare(p.name, q.name))
+	return cmp.Or(strings.Compare(p.source, q.source), p.order-q.order, strings.Compare(p.name, q.name))
 }
 
 func (p fieldPath) String() string {
+	if p.source != "" {
+		return fmt.Sprintf("sets[%s].sources[%s].%s", p.set, p.source, p.name)
+	}
 	if p.server == "" {
 		list := [...]string{inSets: "sets", inOrigins: "origins", inSubtrees: "subtrees"}[p.list]
 		return fmt.Sprintf("%s[%s].%s", list, p.set, p.name)
@@ -79,6 +84,16 @@ func fields(t *quoratev1.Topology) tree.Map[fieldPath, string] {
 		m.Set(fieldPath{set: set.GetId(), name: "mode"}, set.GetMode())
 		for i, f := range policyFields(set.GetPolicies()) {
 			m.Set(fieldPath{set: set.GetId(), order: i + 1, name: "policies." + f[0]}, f[1])
+		}
+		flatten(set.GetAddress().ProtoReflect(), "address.", 1<<8, func(order int, name, value string) {
+			m.Set(fieldPath{set: set.GetId(), order: order, name: name}, value)
+		})
+		for _, source := range set.GetSources() {
+			flatten(source.ProtoReflect(), "", 0, func(order int, name, value string) {
+				if name != "id" {
+					m.Set(fieldPath{set: set.GetId(), source: source.GetId(), order: order, name: name}, value)
+				}
+			})
 		}
 		for _, server := range set.GetServers() {
 			for i, f := range [][2]string{
@@ -107,7 +122,7 @@ func fields(t *quoratev1.Topology) tree.Map[fieldPath, string] {
 	return m
 }
 
-// flatten visits the fields that are set in an origin or subtree, and in the messages that it holds.
+// flatten visits the fields that are set in a source, origin or subtree, and in the messages that it holds.
 func flatten(m protoreflect.Message, prefix string, above int, visit func(order int, name, value string)) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
@@ -119,6 +134,15 @@ func flatten(m protoreflect.Message, prefix string, above int, visit func(order 
 			order = i << 8
 		}
 		switch {
+		case f.IsList() && f.Message() != nil:
+			for j := range v.List().Len() {
+				element, key := v.List().Get(j).Message(), strconv.Itoa(j)
+				// The order of these says nothing.
+				if of, ok := element.Interface().(*quoratev1.SourceOfMember); ok {
+					element, key = (&quoratev1.SourceOfMember{Urls: of.GetUrls()}).ProtoReflect(), of.GetMember()
+				}
+				flatten(element, name+"["+key+"].", order, func(_ int, name, value string) { visit(order, name, value) })
+			}
 		case f.IsList():
 			for j := range v.List().Len() {
 				visit(order, name+"["+strconv.Itoa(j)+"]", v.List().Get(j).String())

@@ -15,9 +15,13 @@ import (
 // MaxStale is the highest max_stale of a subtree, ten years.
 const MaxStale = 10 * 365 * 24 * time.Hour
 
-// PublishCommand returns the command that publishes a draft. One with origins or subtrees has a
-// command of its own, at which a member that doesn't know them stops instead of diverging.
+// PublishCommand returns the command that publishes a draft. One with origins or subtrees, or with
+// settings of the gateway, has a command of its own, at which a member that doesn't know them stops
+// instead of diverging.
 func PublishCommand(p *logv1.PublishTopology) *logv1.Command {
+	if needsGateway(p.GetTopology()) {
+		return &logv1.Command{Body: &logv1.Command_PublishWithGateway{PublishWithGateway: &logv1.PublishWithGateway{Publish: p}}}
+	}
 	if declares(p.GetTopology()) {
 		return &logv1.Command{Body: &logv1.Command_PublishWithOrigins{PublishWithOrigins: &logv1.PublishWithOrigins{Publish: p}}}
 	}
@@ -39,11 +43,11 @@ func withoutOrigins(p *logv1.PublishTopology) *logv1.PublishTopology {
 }
 
 func (a *application) publishSets(c *logv1.PublishTopology) (*logv1.Outcome, *Refusal) {
-	return a.publishTopology(withoutOrigins(c))
+	return a.publishTopology(withoutGateway(withoutOrigins(c)))
 }
 
 func (a *application) publishWithOrigins(c *logv1.PublishWithOrigins) (*logv1.Outcome, *Refusal) {
-	return a.publishTopology(c.GetPublish())
+	return a.publishTopology(withoutGateway(c.GetPublish()))
 }
 
 // CheckDeclarations is CheckOrigin for the origins and subtrees of a draft.

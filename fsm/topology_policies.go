@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -46,6 +47,13 @@ const (
 // DefaultFailoverAfter is the policy failover_after where a set says nothing.
 const DefaultFailoverAfter = 10 * time.Second
 
+// The policy lease_time. Where a set says nothing it is MaxLeaseTime, or with an address AddressLeaseTime.
+const (
+	MinLeaseTime     = time.Second
+	AddressLeaseTime = 2500 * time.Millisecond
+	MaxLeaseTime     = 5 * time.Second
+)
+
 // Policies are the policies of a set with every default written out.
 type Policies struct {
 	MaxServers        uint32
@@ -56,6 +64,7 @@ type Policies struct {
 	FailoverAfter     time.Duration
 	EvictClients      string // EvictOff, EvictMaintenance or EvictBackups.
 	HotBackupsHealthy bool
+	LeaseTime         time.Duration // For how long a serving lease lasts.
 	// Levels has an entry for each of the five bands that a policy may change.
 	Levels map[string]BandLevels
 }
@@ -87,6 +96,7 @@ func PoliciesOf(set *quoratev1.RedundantSet) Policies {
 		Hold: given.GetQuorumLoss() == QuorumLossHold, Automatic: given.GetFailover() == FailoverAutomatic,
 		FailoverAfter: given.GetFailoverAfter().AsDuration(), EvictClients: given.GetEvictClients(),
 		HotBackupsHealthy: given.GetHotBackupsHealthy(), Levels: make(map[string]BandLevels, len(standardLevels)),
+		LeaseTime: cmp.Or(given.GetLeaseTime().AsDuration(), defaultLeaseTime(set)),
 	}
 	if p.MaxServers == 0 {
 		p.MaxServers = DefaultMaxServers
@@ -114,6 +124,24 @@ func PoliciesOf(set *quoratev1.RedundantSet) Policies {
 		p.Levels[l.GetBand()] = levels
 	}
 	return p
+}
+
+func defaultLeaseTime(set *quoratev1.RedundantSet) time.Duration {
+	if set.GetAddress() != nil {
+		return AddressLeaseTime
+	}
+	return MaxLeaseTime
+}
+
+// normalLeaseTime returns the policy lease_time of a set, nil where it is the set's default.
+func normalLeaseTime(field string, set *quoratev1.RedundantSet) (*durationpb.Duration, *Refusal) {
+	switch d := set.GetPolicies().GetLeaseTime(); {
+	case d != nil && (!d.IsValid() || d.AsDuration() < MinLeaseTime || d.AsDuration() > MaxLeaseTime):
+		return nil, invalid(ReasonInvalidPolicy, field, "it must be %v to %v", MinLeaseTime, MaxLeaseTime)
+	case d != nil && d.AsDuration() != defaultLeaseTime(set):
+		return durationpb.New(d.AsDuration()), nil
+	}
+	return nil, nil
 }
 
 // laterPolicies says whether any policy is given that command version 1 did not know.
@@ -258,7 +286,10 @@ func policyFields(p *quoratev1.RedundancyPolicies) [][2]string {
 		}
 		return strconv.FormatUint(uint64(n), 10)
 	}
-	after, healthy := "", ""
+	after, healthy, lease := "", "", ""
+	if p.GetLeaseTime() != nil {
+		lease = p.GetLeaseTime().AsDuration().String()
+	}
 	if p.GetFailoverAfter() != nil {
 		after = p.GetFailoverAfter().AsDuration().String()
 	}
@@ -268,7 +299,7 @@ func policyFields(p *quoratev1.RedundancyPolicies) [][2]string {
 	fields := [][2]string{
 		{"max_servers", number(p.GetMaxServers())}, {"apply", p.GetApply()}, {"stand_in", number(p.GetStandIn())},
 		{"quorum_loss", p.GetQuorumLoss()}, {"failover", p.GetFailover()}, {"failover_after", after},
-		{"evict_clients", p.GetEvictClients()}, {"hot_backups_healthy", healthy},
+		{"evict_clients", p.GetEvictClients()}, {"hot_backups_healthy", healthy}, {"lease_time", lease},
 	}
 	for _, row := range standardLevels {
 		given := &quoratev1.BandLevel{}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"net/netip"
 
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -78,10 +79,11 @@ func (s *State) checkOneMidApply(t *quoratev1.Topology) *Refusal {
 
 // validator walks through one draft.
 type validator struct {
-	sets      map[string]int    // Set id → its index.
-	members   map[string]string // Member → the id of its set.
-	uris      map[string]string // ApplicationUri → the member that has it.
-	endpoints map[string]string // Endpoint URL → the member that has it.
+	sets      map[string]int        // Set id → its index.
+	members   map[string]string     // Member → the id of its set.
+	uris      map[string]string     // ApplicationUri → the member that has it.
+	endpoints map[string]string     // Endpoint URL → the member that has it.
+	addresses map[netip.Addr]string // IP address → the id of its set.
 }
 
 // normalise checks what can be said of a topology without knowing the state, and returns its normal form.
@@ -94,6 +96,7 @@ func normalise(draft *quoratev1.Topology) (*quoratev1.Topology, *Refusal) {
 	}
 	v := validator{
 		sets: make(map[string]int), members: make(map[string]string), uris: make(map[string]string), endpoints: make(map[string]string),
+		addresses: make(map[netip.Addr]string),
 	}
 	t := &quoratev1.Topology{}
 	for i, set := range draft.GetSets() {
@@ -148,6 +151,15 @@ func (v *validator) set(field string, index int, set *quoratev1.RedundantSet) (*
 		normal.Servers = append(normal.Servers, s)
 	}
 	if r := onePrimary(field, normal); r != nil {
+		return nil, r
+	}
+	if normal.Sources, r = normalSources(field+".sources", set); r != nil {
+		return nil, r
+	}
+	if normal.Address, r = v.address(field, set); r != nil {
+		return nil, r
+	}
+	if policies.LeaseTime, r = normalLeaseTime(field+".policies.lease_time", set); r != nil {
 		return nil, r
 	}
 	return normal, nil

@@ -91,7 +91,8 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 // the tests whose names end in AreBounded show them.
 func reasons(t *testing.T) []string {
 	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations,
-		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins, ReasonTrustFull}
+		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins, ReasonTrustFull,
+		ReasonTooManyNamespaces}
 	var found []string
 	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
@@ -197,6 +198,13 @@ func (n *transcript) query(t *testing.T, d *datadriven.TestData) string {
 		out.WriteString("accepted\n")
 	case "origins":
 		formatRegistry(&out, s)
+	case "namespaces":
+		for _, row := range s.Namespaces() {
+			fmt.Fprintf(&out, "%d %s\n", row.GetIndex(), row.GetUri())
+			for _, use := range row.GetUses() {
+				fmt.Fprintf(&out, "  %s/%s %q\n", use.GetSet(), use.GetSource(), use.GetUri())
+			}
+		}
 	case "declared":
 		for _, m := range s.AllMaintenance() {
 			fmt.Fprintln(&out, formatMaintenance(m))

@@ -43,8 +43,8 @@ func composedTopology(t *quoratev1.Topology) *quoratev1.Topology {
 	return t
 }
 
-// withoutWrongOrigins returns what may be recorded of a request with an origin that is not valid, as
-// that may be for a password in it. Of other requests it returns nil.
+// withoutWrongOrigins returns what may be recorded of a request with an origin or source that is not
+// valid, as that may be for a password in it. Of other requests it returns nil.
 func withoutWrongOrigins(m proto.Message) proto.Message {
 	switch r := m.(type) {
 	case *quoratev1.RegisterOriginRequest:
@@ -56,9 +56,12 @@ func withoutWrongOrigins(m proto.Message) proto.Message {
 			return &quoratev1.UpdateOriginRequest{RequestId: r.GetRequestId(), ExpectedRevision: r.GetExpectedRevision()}
 		}
 	case *quoratev1.PublishTopologyRequest:
-		if fsm.CheckDeclarations(r.GetTopology()) != nil {
+		if fsm.CheckDeclarations(r.GetTopology()) != nil || fsm.CheckSources(r.GetTopology()) != nil {
 			r = proto.CloneOf(r)
 			r.Topology.Origins = nil
+			for _, set := range r.GetTopology().GetSets() {
+				set.Sources = nil
+			}
 			return r
 		}
 	}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/proto"
@@ -75,7 +76,7 @@ func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.P
 // PublishTopology makes a draft the next generation.
 func (t *topologyService) PublishTopology(ctx context.Context, request *quoratev1.PublishTopologyRequest) (*quoratev1.PublishTopologyResponse, error) {
 	draft := composedTopology(request.GetTopology())
-	if refusal := fsm.CheckDeclarations(draft); refusal != nil {
+	if refusal := cmp.Or(fsm.CheckDeclarations(draft), fsm.CheckSources(draft)); refusal != nil {
 		return nil, refusal
 	}
 	outcome, err := t.server.propose(ctx, request.GetRequestId(), fsm.PublishCommand(&logv1.PublishTopology{

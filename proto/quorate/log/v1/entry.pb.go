@@ -158,6 +158,8 @@ type Command struct {
 	//	*Command_PinFile
 	//	*Command_PublishWithOrigins
 	//	*Command_ChangeTrust
+	//	*Command_PublishWithGateway
+	//	*Command_AddNamespaces
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -680,6 +682,24 @@ func (x *Command) GetChangeTrust() *ChangeTrust {
 	return nil
 }
 
+func (x *Command) GetPublishWithGateway() *PublishWithGateway {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PublishWithGateway); ok {
+			return x.PublishWithGateway
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAddNamespaces() *AddNamespaces {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AddNamespaces); ok {
+			return x.AddNamespaces
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -888,6 +908,14 @@ type Command_ChangeTrust struct {
 	ChangeTrust *ChangeTrust `protobuf:"bytes,130,opt,name=change_trust,json=changeTrust,proto3,oneof"`
 }
 
+type Command_PublishWithGateway struct {
+	PublishWithGateway *PublishWithGateway `protobuf:"bytes,140,opt,name=publish_with_gateway,json=publishWithGateway,proto3,oneof"`
+}
+
+type Command_AddNamespaces struct {
+	AddNamespaces *AddNamespaces `protobuf:"bytes,141,opt,name=add_namespaces,json=addNamespaces,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -989,6 +1017,10 @@ func (*Command_PinFile) isCommand_Body() {}
 func (*Command_PublishWithOrigins) isCommand_Body() {}
 
 func (*Command_ChangeTrust) isCommand_Body() {}
+
+func (*Command_PublishWithGateway) isCommand_Body() {}
+
+func (*Command_AddNamespaces) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -1270,6 +1302,51 @@ func (x *PublishWithOrigins) GetPublish() *PublishTopology {
 	return nil
 }
 
+// PublishWithGateway is a publish whose sources, addresses and lease times count too.
+type PublishWithGateway struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Publish       *PublishTopology       `protobuf:"bytes,1,opt,name=publish,proto3" json:"publish,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishWithGateway) Reset() {
+	*x = PublishWithGateway{}
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishWithGateway) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishWithGateway) ProtoMessage() {}
+
+func (x *PublishWithGateway) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishWithGateway.ProtoReflect.Descriptor instead.
+func (*PublishWithGateway) Descriptor() ([]byte, []int) {
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PublishWithGateway) GetPublish() *PublishTopology {
+	if x != nil {
+		return x.Publish
+	}
+	return nil
+}
+
 type RollbackTopology struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ExpectedGeneration uint64                 `protobuf:"varint,1,opt,name=expected_generation,json=expectedGeneration,proto3" json:"expected_generation,omitempty"`
@@ -1280,7 +1357,7 @@ type RollbackTopology struct {
 
 func (x *RollbackTopology) Reset() {
 	*x = RollbackTopology{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1369,7 @@ func (x *RollbackTopology) String() string {
 func (*RollbackTopology) ProtoMessage() {}
 
 func (x *RollbackTopology) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[8]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1382,7 @@ func (x *RollbackTopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTopology.ProtoReflect.Descriptor instead.
 func (*RollbackTopology) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{8}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RollbackTopology) GetExpectedGeneration() uint64 {
@@ -1332,7 +1409,7 @@ type AdoptGeneration struct {
 
 func (x *AdoptGeneration) Reset() {
 	*x = AdoptGeneration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1421,7 @@ func (x *AdoptGeneration) String() string {
 func (*AdoptGeneration) ProtoMessage() {}
 
 func (x *AdoptGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[9]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1434,7 @@ func (x *AdoptGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptGeneration.ProtoReflect.Descriptor instead.
 func (*AdoptGeneration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{9}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AdoptGeneration) GetMember() string {
@@ -1388,7 +1465,7 @@ type BeginLease struct {
 
 func (x *BeginLease) Reset() {
 	*x = BeginLease{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1477,7 @@ func (x *BeginLease) String() string {
 func (*BeginLease) ProtoMessage() {}
 
 func (x *BeginLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[10]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1490,7 @@ func (x *BeginLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLease.ProtoReflect.Descriptor instead.
 func (*BeginLease) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{10}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BeginLease) GetServer() string {
@@ -1456,7 +1533,7 @@ type EndLease struct {
 
 func (x *EndLease) Reset() {
 	*x = EndLease{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1545,7 @@ func (x *EndLease) String() string {
 func (*EndLease) ProtoMessage() {}
 
 func (x *EndLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[11]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1558,7 @@ func (x *EndLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLease.ProtoReflect.Descriptor instead.
 func (*EndLease) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{11}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndLease) GetServer() string {
@@ -1524,7 +1601,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1613,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[12]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1626,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{12}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetMaintenance) GetServer() string {
@@ -1590,7 +1667,7 @@ type SyncMembers struct {
 
 func (x *SyncMembers) Reset() {
 	*x = SyncMembers{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1679,7 @@ func (x *SyncMembers) String() string {
 func (*SyncMembers) ProtoMessage() {}
 
 func (x *SyncMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[13]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1692,7 @@ func (x *SyncMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncMembers.ProtoReflect.Descriptor instead.
 func (*SyncMembers) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SyncMembers) GetMembers() []*SyncMembers_Member {
@@ -1637,7 +1714,7 @@ type SetGroupID struct {
 
 func (x *SetGroupID) Reset() {
 	*x = SetGroupID{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1726,7 @@ func (x *SetGroupID) String() string {
 func (*SetGroupID) ProtoMessage() {}
 
 func (x *SetGroupID) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[14]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1739,7 @@ func (x *SetGroupID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupID.ProtoReflect.Descriptor instead.
 func (*SetGroupID) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{14}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetGroupID) GetId() string {
@@ -1695,7 +1772,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1784,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[15]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1797,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{15}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AnnounceMember) GetId() string {
@@ -1783,7 +1860,7 @@ type AssignServing struct {
 
 func (x *AssignServing) Reset() {
 	*x = AssignServing{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1872,7 @@ func (x *AssignServing) String() string {
 func (*AssignServing) ProtoMessage() {}
 
 func (x *AssignServing) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[16]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1885,7 @@ func (x *AssignServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignServing.ProtoReflect.Descriptor instead.
 func (*AssignServing) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{16}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AssignServing) GetServer() string {
@@ -1858,7 +1935,7 @@ type ReleaseServing struct {
 
 func (x *ReleaseServing) Reset() {
 	*x = ReleaseServing{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +1947,7 @@ func (x *ReleaseServing) String() string {
 func (*ReleaseServing) ProtoMessage() {}
 
 func (x *ReleaseServing) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[17]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +1960,7 @@ func (x *ReleaseServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServing.ProtoReflect.Descriptor instead.
 func (*ReleaseServing) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{17}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReleaseServing) GetServer() string {
@@ -1910,7 +1987,7 @@ type RecordLevels struct {
 
 func (x *RecordLevels) Reset() {
 	*x = RecordLevels{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +1999,7 @@ func (x *RecordLevels) String() string {
 func (*RecordLevels) ProtoMessage() {}
 
 func (x *RecordLevels) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[18]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2012,7 @@ func (x *RecordLevels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLevels.ProtoReflect.Descriptor instead.
 func (*RecordLevels) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{18}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordLevels) GetChanges() []*v1.LevelChange {
@@ -1956,7 +2033,7 @@ type BeginApply struct {
 
 func (x *BeginApply) Reset() {
 	*x = BeginApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2045,7 @@ func (x *BeginApply) String() string {
 func (*BeginApply) ProtoMessage() {}
 
 func (x *BeginApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[19]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2058,7 @@ func (x *BeginApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginApply.ProtoReflect.Descriptor instead.
 func (*BeginApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{19}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BeginApply) GetServer() string {
@@ -2015,7 +2092,7 @@ type EndApply struct {
 
 func (x *EndApply) Reset() {
 	*x = EndApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2104,7 @@ func (x *EndApply) String() string {
 func (*EndApply) ProtoMessage() {}
 
 func (x *EndApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[20]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2117,7 @@ func (x *EndApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndApply.ProtoReflect.Descriptor instead.
 func (*EndApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{20}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndApply) GetServer() string {
@@ -2095,7 +2172,7 @@ type ResumeApply struct {
 
 func (x *ResumeApply) Reset() {
 	*x = ResumeApply{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2184,7 @@ func (x *ResumeApply) String() string {
 func (*ResumeApply) ProtoMessage() {}
 
 func (x *ResumeApply) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[21]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2197,7 @@ func (x *ResumeApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeApply.ProtoReflect.Descriptor instead.
 func (*ResumeApply) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{21}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResumeApply) GetSet() string {
@@ -2145,7 +2222,7 @@ type SwapRoles struct {
 
 func (x *SwapRoles) Reset() {
 	*x = SwapRoles{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2234,7 @@ func (x *SwapRoles) String() string {
 func (*SwapRoles) ProtoMessage() {}
 
 func (x *SwapRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[22]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2247,7 @@ func (x *SwapRoles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRoles.ProtoReflect.Descriptor instead.
 func (*SwapRoles) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{22}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SwapRoles) GetSet() string {
@@ -2214,7 +2291,7 @@ type CreatePartitions struct {
 
 func (x *CreatePartitions) Reset() {
 	*x = CreatePartitions{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2303,7 @@ func (x *CreatePartitions) String() string {
 func (*CreatePartitions) ProtoMessage() {}
 
 func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[23]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2316,7 @@ func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitions.ProtoReflect.Descriptor instead.
 func (*CreatePartitions) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{23}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreatePartitions) GetIds() []string {
@@ -2284,7 +2361,7 @@ type SetPlacement struct {
 
 func (x *SetPlacement) Reset() {
 	*x = SetPlacement{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2373,7 @@ func (x *SetPlacement) String() string {
 func (*SetPlacement) ProtoMessage() {}
 
 func (x *SetPlacement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[24]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2386,7 @@ func (x *SetPlacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacement.ProtoReflect.Descriptor instead.
 func (*SetPlacement) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{24}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetPlacement) GetPartition() string {
@@ -2359,7 +2436,7 @@ type DeletePartition struct {
 
 func (x *DeletePartition) Reset() {
 	*x = DeletePartition{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2448,7 @@ func (x *DeletePartition) String() string {
 func (*DeletePartition) ProtoMessage() {}
 
 func (x *DeletePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[25]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2461,7 @@ func (x *DeletePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePartition.ProtoReflect.Descriptor instead.
 func (*DeletePartition) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{25}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeletePartition) GetPartition() string {
@@ -2432,7 +2509,7 @@ type BeginMigration struct {
 
 func (x *BeginMigration) Reset() {
 	*x = BeginMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2521,7 @@ func (x *BeginMigration) String() string {
 func (*BeginMigration) ProtoMessage() {}
 
 func (x *BeginMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[26]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2534,7 @@ func (x *BeginMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginMigration.ProtoReflect.Descriptor instead.
 func (*BeginMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{26}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginMigration) GetPartition() string {
@@ -2535,7 +2612,7 @@ type ReportMigration struct {
 
 func (x *ReportMigration) Reset() {
 	*x = ReportMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2624,7 @@ func (x *ReportMigration) String() string {
 func (*ReportMigration) ProtoMessage() {}
 
 func (x *ReportMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[27]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2637,7 @@ func (x *ReportMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMigration.ProtoReflect.Descriptor instead.
 func (*ReportMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{27}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportMigration) GetPartition() string {
@@ -2603,7 +2680,7 @@ type CutoverMigration struct {
 
 func (x *CutoverMigration) Reset() {
 	*x = CutoverMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2692,7 @@ func (x *CutoverMigration) String() string {
 func (*CutoverMigration) ProtoMessage() {}
 
 func (x *CutoverMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[28]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2705,7 @@ func (x *CutoverMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutoverMigration.ProtoReflect.Descriptor instead.
 func (*CutoverMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{28}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CutoverMigration) GetPartition() string {
@@ -2673,7 +2750,7 @@ type CompleteMigration struct {
 
 func (x *CompleteMigration) Reset() {
 	*x = CompleteMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2685,7 +2762,7 @@ func (x *CompleteMigration) String() string {
 func (*CompleteMigration) ProtoMessage() {}
 
 func (x *CompleteMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[29]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2698,7 +2775,7 @@ func (x *CompleteMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMigration.ProtoReflect.Descriptor instead.
 func (*CompleteMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{29}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CompleteMigration) GetPartition() string {
@@ -2748,7 +2825,7 @@ type AbortMigration struct {
 
 func (x *AbortMigration) Reset() {
 	*x = AbortMigration{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2760,7 +2837,7 @@ func (x *AbortMigration) String() string {
 func (*AbortMigration) ProtoMessage() {}
 
 func (x *AbortMigration) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[30]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2773,7 +2850,7 @@ func (x *AbortMigration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortMigration.ProtoReflect.Descriptor instead.
 func (*AbortMigration) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{30}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AbortMigration) GetPartition() string {
@@ -2814,7 +2891,7 @@ type SetPartitionSettings struct {
 
 func (x *SetPartitionSettings) Reset() {
 	*x = SetPartitionSettings{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +2903,7 @@ func (x *SetPartitionSettings) String() string {
 func (*SetPartitionSettings) ProtoMessage() {}
 
 func (x *SetPartitionSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[31]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +2916,7 @@ func (x *SetPartitionSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartitionSettings.ProtoReflect.Descriptor instead.
 func (*SetPartitionSettings) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{31}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetPartitionSettings) GetSettings() *v1.PartitionSettings {
@@ -2859,7 +2936,7 @@ type RegisterInstance struct {
 
 func (x *RegisterInstance) Reset() {
 	*x = RegisterInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2948,7 @@ func (x *RegisterInstance) String() string {
 func (*RegisterInstance) ProtoMessage() {}
 
 func (x *RegisterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[32]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2961,7 @@ func (x *RegisterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterInstance.ProtoReflect.Descriptor instead.
 func (*RegisterInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{32}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RegisterInstance) GetId() string {
@@ -2915,7 +2992,7 @@ type RemoveInstance struct {
 
 func (x *RemoveInstance) Reset() {
 	*x = RemoveInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3004,7 @@ func (x *RemoveInstance) String() string {
 func (*RemoveInstance) ProtoMessage() {}
 
 func (x *RemoveInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[33]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3017,7 @@ func (x *RemoveInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveInstance.ProtoReflect.Descriptor instead.
 func (*RemoveInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{33}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RemoveInstance) GetId() string {
@@ -2975,7 +3052,7 @@ type ForgetInstance struct {
 
 func (x *ForgetInstance) Reset() {
 	*x = ForgetInstance{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3064,7 @@ func (x *ForgetInstance) String() string {
 func (*ForgetInstance) ProtoMessage() {}
 
 func (x *ForgetInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[34]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3077,7 @@ func (x *ForgetInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetInstance.ProtoReflect.Descriptor instead.
 func (*ForgetInstance) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{34}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForgetInstance) GetId() string {
@@ -3028,7 +3105,7 @@ type SyncMembers_Member struct {
 
 func (x *SyncMembers_Member) Reset() {
 	*x = SyncMembers_Member{}
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3040,7 +3117,7 @@ func (x *SyncMembers_Member) String() string {
 func (*SyncMembers_Member) ProtoMessage() {}
 
 func (x *SyncMembers_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_log_v1_entry_proto_msgTypes[35]
+	mi := &file_quorate_log_v1_entry_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3053,7 +3130,7 @@ func (x *SyncMembers_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncMembers_Member.ProtoReflect.Descriptor instead.
 func (*SyncMembers_Member) Descriptor() ([]byte, []int) {
-	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{13, 0}
+	return file_quorate_log_v1_entry_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *SyncMembers_Member) GetId() string {
@@ -3081,12 +3158,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xac\x1d\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xce\x1e\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3150,7 +3227,9 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x11unregister_origin\x18{ \x01(\v2 .quorate.log.v1.UnregisterOriginH\x00R\x10unregisterOrigin\x124\n" +
 	"\bpin_file\x18| \x01(\v2\x17.quorate.log.v1.PinFileH\x00R\apinFile\x12V\n" +
 	"\x14publish_with_origins\x18} \x01(\v2\".quorate.log.v1.PublishWithOriginsH\x00R\x12publishWithOrigins\x12A\n" +
-	"\fchange_trust\x18\x82\x01 \x01(\v2\x1b.quorate.log.v1.ChangeTrustH\x00R\vchangeTrustB\x06\n" +
+	"\fchange_trust\x18\x82\x01 \x01(\v2\x1b.quorate.log.v1.ChangeTrustH\x00R\vchangeTrust\x12W\n" +
+	"\x14publish_with_gateway\x18\x8c\x01 \x01(\v2\".quorate.log.v1.PublishWithGatewayH\x00R\x12publishWithGateway\x12G\n" +
+	"\x0eadd_namespaces\x18\x8d\x01 \x01(\v2\x1d.quorate.log.v1.AddNamespacesH\x00R\raddNamespacesB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3165,6 +3244,8 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x05force\x18\x03 \x01(\bR\x05force\x12\x1b\n" +
 	"\tforce_set\x18\x04 \x01(\tR\bforceSet\"O\n" +
 	"\x12PublishWithOrigins\x129\n" +
+	"\apublish\x18\x01 \x01(\v2\x1f.quorate.log.v1.PublishTopologyR\apublish\"O\n" +
+	"\x12PublishWithGateway\x129\n" +
 	"\apublish\x18\x01 \x01(\v2\x1f.quorate.log.v1.PublishTopologyR\apublish\"S\n" +
 	"\x10RollbackTopology\x12/\n" +
 	"\x13expected_generation\x18\x01 \x01(\x04R\x12expectedGeneration\x12\x0e\n" +
@@ -3322,7 +3403,7 @@ func file_quorate_log_v1_entry_proto_rawDescGZIP() []byte {
 	return file_quorate_log_v1_entry_proto_rawDescData
 }
 
-var file_quorate_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_quorate_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: quorate.log.v1.Entry
 	(*Command)(nil),               // 1: quorate.log.v1.Command
@@ -3332,129 +3413,134 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*MarkDigest)(nil),            // 5: quorate.log.v1.MarkDigest
 	(*PublishTopology)(nil),       // 6: quorate.log.v1.PublishTopology
 	(*PublishWithOrigins)(nil),    // 7: quorate.log.v1.PublishWithOrigins
-	(*RollbackTopology)(nil),      // 8: quorate.log.v1.RollbackTopology
-	(*AdoptGeneration)(nil),       // 9: quorate.log.v1.AdoptGeneration
-	(*BeginLease)(nil),            // 10: quorate.log.v1.BeginLease
-	(*EndLease)(nil),              // 11: quorate.log.v1.EndLease
-	(*SetMaintenance)(nil),        // 12: quorate.log.v1.SetMaintenance
-	(*SyncMembers)(nil),           // 13: quorate.log.v1.SyncMembers
-	(*SetGroupID)(nil),            // 14: quorate.log.v1.SetGroupID
-	(*AnnounceMember)(nil),        // 15: quorate.log.v1.AnnounceMember
-	(*AssignServing)(nil),         // 16: quorate.log.v1.AssignServing
-	(*ReleaseServing)(nil),        // 17: quorate.log.v1.ReleaseServing
-	(*RecordLevels)(nil),          // 18: quorate.log.v1.RecordLevels
-	(*BeginApply)(nil),            // 19: quorate.log.v1.BeginApply
-	(*EndApply)(nil),              // 20: quorate.log.v1.EndApply
-	(*ResumeApply)(nil),           // 21: quorate.log.v1.ResumeApply
-	(*SwapRoles)(nil),             // 22: quorate.log.v1.SwapRoles
-	(*CreatePartitions)(nil),      // 23: quorate.log.v1.CreatePartitions
-	(*SetPlacement)(nil),          // 24: quorate.log.v1.SetPlacement
-	(*DeletePartition)(nil),       // 25: quorate.log.v1.DeletePartition
-	(*BeginMigration)(nil),        // 26: quorate.log.v1.BeginMigration
-	(*ReportMigration)(nil),       // 27: quorate.log.v1.ReportMigration
-	(*CutoverMigration)(nil),      // 28: quorate.log.v1.CutoverMigration
-	(*CompleteMigration)(nil),     // 29: quorate.log.v1.CompleteMigration
-	(*AbortMigration)(nil),        // 30: quorate.log.v1.AbortMigration
-	(*SetPartitionSettings)(nil),  // 31: quorate.log.v1.SetPartitionSettings
-	(*RegisterInstance)(nil),      // 32: quorate.log.v1.RegisterInstance
-	(*RemoveInstance)(nil),        // 33: quorate.log.v1.RemoveInstance
-	(*ForgetInstance)(nil),        // 34: quorate.log.v1.ForgetInstance
-	(*SyncMembers_Member)(nil),    // 35: quorate.log.v1.SyncMembers.Member
-	(*v1.Actor)(nil),              // 36: quorate.v1.Actor
-	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
-	(*PutAdapter)(nil),            // 38: quorate.log.v1.PutAdapter
-	(*RemoveAdapter)(nil),         // 39: quorate.log.v1.RemoveAdapter
-	(*RequestAudit)(nil),          // 40: quorate.log.v1.RequestAudit
-	(*SetAdapterHealth)(nil),      // 41: quorate.log.v1.SetAdapterHealth
-	(*ConfirmDevices)(nil),        // 42: quorate.log.v1.ConfirmDevices
-	(*AnswerAudit)(nil),           // 43: quorate.log.v1.AnswerAudit
-	(*RegisterDevices)(nil),       // 44: quorate.log.v1.RegisterDevices
-	(*RemoveDevices)(nil),         // 45: quorate.log.v1.RemoveDevices
-	(*PlanAbsence)(nil),           // 46: quorate.log.v1.PlanAbsence
-	(*ReportEdges)(nil),           // 47: quorate.log.v1.ReportEdges
-	(*AdvanceSink)(nil),           // 48: quorate.log.v1.AdvanceSink
-	(*RemoveSink)(nil),            // 49: quorate.log.v1.RemoveSink
-	(*RegisterOrigin)(nil),        // 50: quorate.log.v1.RegisterOrigin
-	(*UpdateOrigin)(nil),          // 51: quorate.log.v1.UpdateOrigin
-	(*SetOriginEnabled)(nil),      // 52: quorate.log.v1.SetOriginEnabled
-	(*UnregisterOrigin)(nil),      // 53: quorate.log.v1.UnregisterOrigin
-	(*PinFile)(nil),               // 54: quorate.log.v1.PinFile
-	(*ChangeTrust)(nil),           // 55: quorate.log.v1.ChangeTrust
-	(*v1.Topology)(nil),           // 56: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 57: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 58: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 59: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 60: quorate.v1.PartitionSettings
+	(*PublishWithGateway)(nil),    // 8: quorate.log.v1.PublishWithGateway
+	(*RollbackTopology)(nil),      // 9: quorate.log.v1.RollbackTopology
+	(*AdoptGeneration)(nil),       // 10: quorate.log.v1.AdoptGeneration
+	(*BeginLease)(nil),            // 11: quorate.log.v1.BeginLease
+	(*EndLease)(nil),              // 12: quorate.log.v1.EndLease
+	(*SetMaintenance)(nil),        // 13: quorate.log.v1.SetMaintenance
+	(*SyncMembers)(nil),           // 14: quorate.log.v1.SyncMembers
+	(*SetGroupID)(nil),            // 15: quorate.log.v1.SetGroupID
+	(*AnnounceMember)(nil),        // 16: quorate.log.v1.AnnounceMember
+	(*AssignServing)(nil),         // 17: quorate.log.v1.AssignServing
+	(*ReleaseServing)(nil),        // 18: quorate.log.v1.ReleaseServing
+	(*RecordLevels)(nil),          // 19: quorate.log.v1.RecordLevels
+	(*BeginApply)(nil),            // 20: quorate.log.v1.BeginApply
+	(*EndApply)(nil),              // 21: quorate.log.v1.EndApply
+	(*ResumeApply)(nil),           // 22: quorate.log.v1.ResumeApply
+	(*SwapRoles)(nil),             // 23: quorate.log.v1.SwapRoles
+	(*CreatePartitions)(nil),      // 24: quorate.log.v1.CreatePartitions
+	(*SetPlacement)(nil),          // 25: quorate.log.v1.SetPlacement
+	(*DeletePartition)(nil),       // 26: quorate.log.v1.DeletePartition
+	(*BeginMigration)(nil),        // 27: quorate.log.v1.BeginMigration
+	(*ReportMigration)(nil),       // 28: quorate.log.v1.ReportMigration
+	(*CutoverMigration)(nil),      // 29: quorate.log.v1.CutoverMigration
+	(*CompleteMigration)(nil),     // 30: quorate.log.v1.CompleteMigration
+	(*AbortMigration)(nil),        // 31: quorate.log.v1.AbortMigration
+	(*SetPartitionSettings)(nil),  // 32: quorate.log.v1.SetPartitionSettings
+	(*RegisterInstance)(nil),      // 33: quorate.log.v1.RegisterInstance
+	(*RemoveInstance)(nil),        // 34: quorate.log.v1.RemoveInstance
+	(*ForgetInstance)(nil),        // 35: quorate.log.v1.ForgetInstance
+	(*SyncMembers_Member)(nil),    // 36: quorate.log.v1.SyncMembers.Member
+	(*v1.Actor)(nil),              // 37: quorate.v1.Actor
+	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
+	(*PutAdapter)(nil),            // 39: quorate.log.v1.PutAdapter
+	(*RemoveAdapter)(nil),         // 40: quorate.log.v1.RemoveAdapter
+	(*RequestAudit)(nil),          // 41: quorate.log.v1.RequestAudit
+	(*SetAdapterHealth)(nil),      // 42: quorate.log.v1.SetAdapterHealth
+	(*ConfirmDevices)(nil),        // 43: quorate.log.v1.ConfirmDevices
+	(*AnswerAudit)(nil),           // 44: quorate.log.v1.AnswerAudit
+	(*RegisterDevices)(nil),       // 45: quorate.log.v1.RegisterDevices
+	(*RemoveDevices)(nil),         // 46: quorate.log.v1.RemoveDevices
+	(*PlanAbsence)(nil),           // 47: quorate.log.v1.PlanAbsence
+	(*ReportEdges)(nil),           // 48: quorate.log.v1.ReportEdges
+	(*AdvanceSink)(nil),           // 49: quorate.log.v1.AdvanceSink
+	(*RemoveSink)(nil),            // 50: quorate.log.v1.RemoveSink
+	(*RegisterOrigin)(nil),        // 51: quorate.log.v1.RegisterOrigin
+	(*UpdateOrigin)(nil),          // 52: quorate.log.v1.UpdateOrigin
+	(*SetOriginEnabled)(nil),      // 53: quorate.log.v1.SetOriginEnabled
+	(*UnregisterOrigin)(nil),      // 54: quorate.log.v1.UnregisterOrigin
+	(*PinFile)(nil),               // 55: quorate.log.v1.PinFile
+	(*ChangeTrust)(nil),           // 56: quorate.log.v1.ChangeTrust
+	(*AddNamespaces)(nil),         // 57: quorate.log.v1.AddNamespaces
+	(*v1.Topology)(nil),           // 58: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 59: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 60: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 61: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 62: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
-	36, // 1: quorate.log.v1.Command.actor:type_name -> quorate.v1.Actor
-	37, // 2: quorate.log.v1.Command.wall_time:type_name -> google.protobuf.Timestamp
+	37, // 1: quorate.log.v1.Command.actor:type_name -> quorate.v1.Actor
+	38, // 2: quorate.log.v1.Command.wall_time:type_name -> google.protobuf.Timestamp
 	2,  // 3: quorate.log.v1.Command.open_term:type_name -> quorate.log.v1.OpenTerm
 	3,  // 4: quorate.log.v1.Command.tick:type_name -> quorate.log.v1.Tick
 	4,  // 5: quorate.log.v1.Command.pulse:type_name -> quorate.log.v1.Pulse
 	5,  // 6: quorate.log.v1.Command.mark_digest:type_name -> quorate.log.v1.MarkDigest
 	6,  // 7: quorate.log.v1.Command.publish_topology:type_name -> quorate.log.v1.PublishTopology
-	8,  // 8: quorate.log.v1.Command.rollback_topology:type_name -> quorate.log.v1.RollbackTopology
-	9,  // 9: quorate.log.v1.Command.adopt_generation:type_name -> quorate.log.v1.AdoptGeneration
-	10, // 10: quorate.log.v1.Command.begin_lease:type_name -> quorate.log.v1.BeginLease
-	11, // 11: quorate.log.v1.Command.end_lease:type_name -> quorate.log.v1.EndLease
-	12, // 12: quorate.log.v1.Command.set_maintenance:type_name -> quorate.log.v1.SetMaintenance
-	13, // 13: quorate.log.v1.Command.sync_members:type_name -> quorate.log.v1.SyncMembers
-	15, // 14: quorate.log.v1.Command.announce_member:type_name -> quorate.log.v1.AnnounceMember
-	14, // 15: quorate.log.v1.Command.set_group_id:type_name -> quorate.log.v1.SetGroupID
-	16, // 16: quorate.log.v1.Command.assign_serving:type_name -> quorate.log.v1.AssignServing
-	17, // 17: quorate.log.v1.Command.release_serving:type_name -> quorate.log.v1.ReleaseServing
-	18, // 18: quorate.log.v1.Command.record_levels:type_name -> quorate.log.v1.RecordLevels
-	19, // 19: quorate.log.v1.Command.begin_apply:type_name -> quorate.log.v1.BeginApply
-	20, // 20: quorate.log.v1.Command.end_apply:type_name -> quorate.log.v1.EndApply
-	21, // 21: quorate.log.v1.Command.resume_apply:type_name -> quorate.log.v1.ResumeApply
-	22, // 22: quorate.log.v1.Command.swap_roles:type_name -> quorate.log.v1.SwapRoles
-	23, // 23: quorate.log.v1.Command.create_partitions:type_name -> quorate.log.v1.CreatePartitions
-	24, // 24: quorate.log.v1.Command.set_placement:type_name -> quorate.log.v1.SetPlacement
-	25, // 25: quorate.log.v1.Command.delete_partition:type_name -> quorate.log.v1.DeletePartition
-	26, // 26: quorate.log.v1.Command.begin_migration:type_name -> quorate.log.v1.BeginMigration
-	27, // 27: quorate.log.v1.Command.report_migration:type_name -> quorate.log.v1.ReportMigration
-	28, // 28: quorate.log.v1.Command.cutover_migration:type_name -> quorate.log.v1.CutoverMigration
-	29, // 29: quorate.log.v1.Command.complete_migration:type_name -> quorate.log.v1.CompleteMigration
-	30, // 30: quorate.log.v1.Command.abort_migration:type_name -> quorate.log.v1.AbortMigration
-	31, // 31: quorate.log.v1.Command.set_partition_settings:type_name -> quorate.log.v1.SetPartitionSettings
-	32, // 32: quorate.log.v1.Command.register_instance:type_name -> quorate.log.v1.RegisterInstance
-	33, // 33: quorate.log.v1.Command.remove_instance:type_name -> quorate.log.v1.RemoveInstance
-	34, // 34: quorate.log.v1.Command.forget_instance:type_name -> quorate.log.v1.ForgetInstance
-	38, // 35: quorate.log.v1.Command.put_adapter:type_name -> quorate.log.v1.PutAdapter
-	39, // 36: quorate.log.v1.Command.remove_adapter:type_name -> quorate.log.v1.RemoveAdapter
-	40, // 37: quorate.log.v1.Command.request_audit:type_name -> quorate.log.v1.RequestAudit
-	41, // 38: quorate.log.v1.Command.set_adapter_health:type_name -> quorate.log.v1.SetAdapterHealth
-	42, // 39: quorate.log.v1.Command.confirm_devices:type_name -> quorate.log.v1.ConfirmDevices
-	43, // 40: quorate.log.v1.Command.answer_audit:type_name -> quorate.log.v1.AnswerAudit
-	44, // 41: quorate.log.v1.Command.register_devices:type_name -> quorate.log.v1.RegisterDevices
-	45, // 42: quorate.log.v1.Command.remove_devices:type_name -> quorate.log.v1.RemoveDevices
-	46, // 43: quorate.log.v1.Command.plan_absence:type_name -> quorate.log.v1.PlanAbsence
-	47, // 44: quorate.log.v1.Command.report_edges:type_name -> quorate.log.v1.ReportEdges
-	48, // 45: quorate.log.v1.Command.advance_sink:type_name -> quorate.log.v1.AdvanceSink
-	49, // 46: quorate.log.v1.Command.remove_sink:type_name -> quorate.log.v1.RemoveSink
-	50, // 47: quorate.log.v1.Command.register_origin:type_name -> quorate.log.v1.RegisterOrigin
-	51, // 48: quorate.log.v1.Command.update_origin:type_name -> quorate.log.v1.UpdateOrigin
-	52, // 49: quorate.log.v1.Command.set_origin_enabled:type_name -> quorate.log.v1.SetOriginEnabled
-	53, // 50: quorate.log.v1.Command.unregister_origin:type_name -> quorate.log.v1.UnregisterOrigin
-	54, // 51: quorate.log.v1.Command.pin_file:type_name -> quorate.log.v1.PinFile
+	9,  // 8: quorate.log.v1.Command.rollback_topology:type_name -> quorate.log.v1.RollbackTopology
+	10, // 9: quorate.log.v1.Command.adopt_generation:type_name -> quorate.log.v1.AdoptGeneration
+	11, // 10: quorate.log.v1.Command.begin_lease:type_name -> quorate.log.v1.BeginLease
+	12, // 11: quorate.log.v1.Command.end_lease:type_name -> quorate.log.v1.EndLease
+	13, // 12: quorate.log.v1.Command.set_maintenance:type_name -> quorate.log.v1.SetMaintenance
+	14, // 13: quorate.log.v1.Command.sync_members:type_name -> quorate.log.v1.SyncMembers
+	16, // 14: quorate.log.v1.Command.announce_member:type_name -> quorate.log.v1.AnnounceMember
+	15, // 15: quorate.log.v1.Command.set_group_id:type_name -> quorate.log.v1.SetGroupID
+	17, // 16: quorate.log.v1.Command.assign_serving:type_name -> quorate.log.v1.AssignServing
+	18, // 17: quorate.log.v1.Command.release_serving:type_name -> quorate.log.v1.ReleaseServing
+	19, // 18: quorate.log.v1.Command.record_levels:type_name -> quorate.log.v1.RecordLevels
+	20, // 19: quorate.log.v1.Command.begin_apply:type_name -> quorate.log.v1.BeginApply
+	21, // 20: quorate.log.v1.Command.end_apply:type_name -> quorate.log.v1.EndApply
+	22, // 21: quorate.log.v1.Command.resume_apply:type_name -> quorate.log.v1.ResumeApply
+	23, // 22: quorate.log.v1.Command.swap_roles:type_name -> quorate.log.v1.SwapRoles
+	24, // 23: quorate.log.v1.Command.create_partitions:type_name -> quorate.log.v1.CreatePartitions
+	25, // 24: quorate.log.v1.Command.set_placement:type_name -> quorate.log.v1.SetPlacement
+	26, // 25: quorate.log.v1.Command.delete_partition:type_name -> quorate.log.v1.DeletePartition
+	27, // 26: quorate.log.v1.Command.begin_migration:type_name -> quorate.log.v1.BeginMigration
+	28, // 27: quorate.log.v1.Command.report_migration:type_name -> quorate.log.v1.ReportMigration
+	29, // 28: quorate.log.v1.Command.cutover_migration:type_name -> quorate.log.v1.CutoverMigration
+	30, // 29: quorate.log.v1.Command.complete_migration:type_name -> quorate.log.v1.CompleteMigration
+	31, // 30: quorate.log.v1.Command.abort_migration:type_name -> quorate.log.v1.AbortMigration
+	32, // 31: quorate.log.v1.Command.set_partition_settings:type_name -> quorate.log.v1.SetPartitionSettings
+	33, // 32: quorate.log.v1.Command.register_instance:type_name -> quorate.log.v1.RegisterInstance
+	34, // 33: quorate.log.v1.Command.remove_instance:type_name -> quorate.log.v1.RemoveInstance
+	35, // 34: quorate.log.v1.Command.forget_instance:type_name -> quorate.log.v1.ForgetInstance
+	39, // 35: quorate.log.v1.Command.put_adapter:type_name -> quorate.log.v1.PutAdapter
+	40, // 36: quorate.log.v1.Command.remove_adapter:type_name -> quorate.log.v1.RemoveAdapter
+	41, // 37: quorate.log.v1.Command.request_audit:type_name -> quorate.log.v1.RequestAudit
+	42, // 38: quorate.log.v1.Command.set_adapter_health:type_name -> quorate.log.v1.SetAdapterHealth
+	43, // 39: quorate.log.v1.Command.confirm_devices:type_name -> quorate.log.v1.ConfirmDevices
+	44, // 40: quorate.log.v1.Command.answer_audit:type_name -> quorate.log.v1.AnswerAudit
+	45, // 41: quorate.log.v1.Command.register_devices:type_name -> quorate.log.v1.RegisterDevices
+	46, // 42: quorate.log.v1.Command.remove_devices:type_name -> quorate.log.v1.RemoveDevices
+	47, // 43: quorate.log.v1.Command.plan_absence:type_name -> quorate.log.v1.PlanAbsence
+	48, // 44: quorate.log.v1.Command.report_edges:type_name -> quorate.log.v1.ReportEdges
+	49, // 45: quorate.log.v1.Command.advance_sink:type_name -> quorate.log.v1.AdvanceSink
+	50, // 46: quorate.log.v1.Command.remove_sink:type_name -> quorate.log.v1.RemoveSink
+	51, // 47: quorate.log.v1.Command.register_origin:type_name -> quorate.log.v1.RegisterOrigin
+	52, // 48: quorate.log.v1.Command.update_origin:type_name -> quorate.log.v1.UpdateOrigin
+	53, // 49: quorate.log.v1.Command.set_origin_enabled:type_name -> quorate.log.v1.SetOriginEnabled
+	54, // 50: quorate.log.v1.Command.unregister_origin:type_name -> quorate.log.v1.UnregisterOrigin
+	55, // 51: quorate.log.v1.Command.pin_file:type_name -> quorate.log.v1.PinFile
 	7,  // 52: quorate.log.v1.Command.publish_with_origins:type_name -> quorate.log.v1.PublishWithOrigins
-	55, // 53: quorate.log.v1.Command.change_trust:type_name -> quorate.log.v1.ChangeTrust
-	56, // 54: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 55: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	37, // 56: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	35, // 57: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	57, // 58: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	58, // 59: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	58, // 60: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	59, // 61: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	60, // 62: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	56, // 53: quorate.log.v1.Command.change_trust:type_name -> quorate.log.v1.ChangeTrust
+	8,  // 54: quorate.log.v1.Command.publish_with_gateway:type_name -> quorate.log.v1.PublishWithGateway
+	57, // 55: quorate.log.v1.Command.add_namespaces:type_name -> quorate.log.v1.AddNamespaces
+	58, // 56: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 57: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 58: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 59: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 60: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	59, // 61: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	60, // 62: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	60, // 63: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	61, // 64: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	62, // 65: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3464,6 +3550,7 @@ func file_quorate_log_v1_entry_proto_init() {
 	}
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
+	file_quorate_log_v1_source_proto_init()
 	file_quorate_log_v1_trust_proto_init()
 	file_quorate_log_v1_entry_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_OpenTerm)(nil),
@@ -3517,6 +3604,8 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_PinFile)(nil),
 		(*Command_PublishWithOrigins)(nil),
 		(*Command_ChangeTrust)(nil),
+		(*Command_PublishWithGateway)(nil),
+		(*Command_AddNamespaces)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3524,7 +3613,7 @@ func file_quorate_log_v1_entry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_log_v1_entry_proto_rawDesc), len(file_quorate_log_v1_entry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
