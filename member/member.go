@@ -158,7 +158,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates,
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
 		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL},
-		Metrics:      m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Push: application.push(s, m.rpc),
+		Metrics:      m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
 	})
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ func (m *Member) start(p *parts) {
 	m.stopManager = cancel
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
+	m.running.Go(func() { m.followSources(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },
@@ -49,6 +50,7 @@ func (m *Member) Failed() <-chan error { return m.failures }
 func (m *Member) Stop(ctx context.Context) error {
 	m.stopping.Store(true)
 	errs := []error{named("opcua", m.opcua.Shutdown(ctx))}
+	m.gateway.Close()
 	m.page.Close() // Its streams have no end by themselves.
 	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)), named("origins", m.closeOrigins()))
 	m.stopManager()

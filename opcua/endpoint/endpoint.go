@@ -27,6 +27,7 @@ import (
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/gateway"
 	"quorate/node"
 	"quorate/opcua/certstore"
 	"quorate/opcua/channel"
@@ -118,6 +119,9 @@ type Config struct {
 
 	// Tree is behind the folders Origins and Files. Without it there are none.
 	Tree *origins.Tree
+
+	// Gateway has the nodes of the plant's servers. Without it there are none.
+	Gateway *gateway.Gateway
 
 	// Registration names a discovery server to register with, or none.
 	Registration Registration
