@@ -119,8 +119,10 @@ func (p *plc) variable(k space.Key) *space.Node {
 		DisplayName: space.Text(k.String()), TypeDefinition: space.NumericKey(0, id.BaseDataVariableType),
 		DataType: space.NumericKey(0, id.BaseDataType), ValueRank: space.RankAny, AccessLevel: space.AccessCurrentRead,
 		Value: func(space.ReadContext) *ua.DataValue {
-			v, _ := p.values.Load(k)
-			return v.(*ua.DataValue)
+			if v, ok := p.values.Load(k); ok {
+				return v.(*ua.DataValue)
+			}
+			return &ua.DataValue{EncodingMask: ua.DataValueStatusCode, Status: ua.StatusBadNodeIDUnknown}
 		},
 	}
 }

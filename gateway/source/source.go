@@ -73,6 +73,7 @@ type Source struct {
 	running sync.WaitGroup
 	current atomic.Pointer[connection] // nil while the source is lost
 	limits  atomic.Pointer[Limits]
+	monitor monitor
 
 	mu     sync.Mutex
 	status Status
@@ -90,12 +91,18 @@ func Open(cfg Config) *Source {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	s := &Source{cfg: cfg, cancel: cancel, status: Status{Since: time.Now(), Err: errNotYet}}
 	s.limits.Store(limitsOf(nil))
-	s.running.Go(func() { s.run(ctx) })
+	s.monitor.items, s.monitor.wake = map[uint32]*Monitored{}, make(chan struct{}, 1)
+	s.running.Go(s.monitor.deliver)
+	s.running.Go(func() {
+		s.run(ctx)
+		<-ctx.Done()
+		s.monitor.end()
+	})
 	return s
 }
 
-// Close ends the connection, and waits for the callbacks under way: so none of them may call it,
-// or wait for its caller.
+// Close ends the connection, of which the items hear as of any loss. It waits for the callbacks: so
+// none of them may call it, or wait for its caller.
 func (s *Source) Close() {
 	s.cancel(errClosed)
 	s.running.Wait()
@@ -109,6 +116,7 @@ func (s *Source) Status() Status {
 	if c := s.current.Load(); c != nil && status.Connected {
 		status.Latency = time.Duration(c.latency.Load())
 	}
+	status.Items = s.monitor.count()
 	return status
 }
 
@@ -148,7 +156,10 @@ func (s *Source) run(ctx context.Context) {
 // serve uses a connection until it is lost.
 func (s *Source) serve(ctx context.Context, c *connection, url string) {
 	s.limits.Store(c.limits)
+	f := newFeed(c, &s.monitor)
+	s.monitor.attach(f)
 	s.current.Store(c)
+	s.running.Go(f.keep)
 	s.running.Go(c.askForSigns)
 	s.running.Go(c.followNamespaces)
 	s.running.Go(func() {
@@ -158,6 +169,7 @@ func (s *Source) serve(ctx context.Context, c *connection, url string) {
 	s.report(ctx, url, nil)
 	<-c.ctx.Done()
 	s.current.Store(nil)
+	s.monitor.detach()
 	s.report(ctx, url, context.Cause(c.ctx))
 }
 
