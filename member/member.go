@@ -145,7 +145,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.routes(m),
-		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders,
+		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Right: manager.Right,
 	})
 	if err != nil {
 		return nil, err

@@ -25,6 +25,7 @@ http:
     - {selector: quorate.v1.ApplyService.ResumeApply, post: "/v1/apply:resume", body: "*"}
     - {selector: quorate.v1.ApplyService.RollbackApply, post: "/v1/apply:rollback", body: "*"}
     - {selector: quorate.v1.ServingService.ListServing, get: /v1/serving}
+    - {selector: quorate.v1.ServingService.GetRight, get: /v1/serving/right}
     - {selector: quorate.v1.ServingService.ListLevelChanges, get: /v1/levels}
     - {selector: quorate.v1.EventService.WatchEvents, get: /v1/events}
     - {selector: quorate.v1.PartitionService.CreatePartitions, post: /v1/partitions, body: "*"}

@@ -34,6 +34,7 @@ import (
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/redundancy"
 	"quorate/telemetry"
 )
 
@@ -100,6 +101,8 @@ type Config struct {
 	Files *Files
 	// Trust reads what is to be trusted over OPC UA. Nil means that ChangeTrust answers Unimplemented.
 	Trust *TrustReaders
+	// Right is this member's hold on the right to serve. Nil means that it never has it.
+	Right func() redundancy.Right
 	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is
 	// told who calls, gets a bounded body, and goes to the group by InProcess.
 	Routes map[string]func(w http.ResponseWriter, r *http.Request, who pki.Identity)

@@ -3,6 +3,8 @@ package rpc
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -21,6 +23,22 @@ func (s *servingService) ListServing(ctx context.Context, request *quoratev1.Lis
 		return nil, err
 	}
 	return &quoratev1.ListServingResponse{Header: header, Serving: view.State.AllServing()}, nil
+}
+
+// GetRight says whether this member has the right to serve now.
+func (s *servingService) GetRight(context.Context, *quoratev1.GetRightRequest) (*quoratev1.GetRightResponse, error) {
+	id, state := s.server.config.Node.ID(), s.server.config.Node.Local().State
+	set, _, _ := state.Server(id)
+	response := &quoratev1.GetRightResponse{
+		Header: &quoratev1.ResponseHeader{Member: id, Revision: state.Revision(), Generation: state.CurrentGeneration().GetNumber()},
+		Set:    set.GetId(),
+	}
+	if ask := s.server.config.Right; ask != nil {
+		if right := ask(); right.Held {
+			response.HeldFor = durationpb.New(right.For)
+		}
+	}
+	return response, nil
 }
 
 // ListLevelChanges returns the recorded changes of level, newest first.

@@ -331,6 +331,104 @@ func (x *ListServingResponse) GetServing() []*Serving {
 	return nil
 }
 
+type GetRightRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRightRequest) Reset() {
+	*x = GetRightRequest{}
+	mi := &file_quorate_v1_serving_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRightRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRightRequest) ProtoMessage() {}
+
+func (x *GetRightRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_serving_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRightRequest.ProtoReflect.Descriptor instead.
+func (*GetRightRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{4}
+}
+
+type GetRightResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The member's set; empty if it is in none.
+	Set string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	// For how long it has had the right without a break; absent if it doesn't have it.
+	HeldFor       *durationpb.Duration `protobuf:"bytes,3,opt,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRightResponse) Reset() {
+	*x = GetRightResponse{}
+	mi := &file_quorate_v1_serving_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRightResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRightResponse) ProtoMessage() {}
+
+func (x *GetRightResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_serving_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRightResponse.ProtoReflect.Descriptor instead.
+func (*GetRightResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *GetRightResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *GetRightResponse) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *GetRightResponse) GetHeldFor() *durationpb.Duration {
+	if x != nil {
+		return x.HeldFor
+	}
+	return nil
+}
+
 type ListLevelChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Read  *ReadOptions           `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
@@ -344,7 +442,7 @@ type ListLevelChangesRequest struct {
 
 func (x *ListLevelChangesRequest) Reset() {
 	*x = ListLevelChangesRequest{}
-	mi := &file_quorate_v1_serving_proto_msgTypes[4]
+	mi := &file_quorate_v1_serving_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -356,7 +454,7 @@ func (x *ListLevelChangesRequest) String() string {
 func (*ListLevelChangesRequest) ProtoMessage() {}
 
 func (x *ListLevelChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_serving_proto_msgTypes[4]
+	mi := &file_quorate_v1_serving_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -369,7 +467,7 @@ func (x *ListLevelChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLevelChangesRequest.ProtoReflect.Descriptor instead.
 func (*ListLevelChangesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListLevelChangesRequest) GetRead() *ReadOptions {
@@ -403,7 +501,7 @@ type ListLevelChangesResponse struct {
 
 func (x *ListLevelChangesResponse) Reset() {
 	*x = ListLevelChangesResponse{}
-	mi := &file_quorate_v1_serving_proto_msgTypes[5]
+	mi := &file_quorate_v1_serving_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +513,7 @@ func (x *ListLevelChangesResponse) String() string {
 func (*ListLevelChangesResponse) ProtoMessage() {}
 
 func (x *ListLevelChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_serving_proto_msgTypes[5]
+	mi := &file_quorate_v1_serving_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +526,7 @@ func (x *ListLevelChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLevelChangesResponse.ProtoReflect.Descriptor instead.
 func (*ListLevelChangesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListLevelChangesResponse) GetHeader() *ResponseHeader {
@@ -479,16 +577,22 @@ const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"x\n" +
 	"\x13ListServingResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12-\n" +
-	"\aserving\x18\x02 \x03(\v2\x13.quorate.v1.ServingR\aserving\"\x87\x01\n" +
+	"\aserving\x18\x02 \x03(\v2\x13.quorate.v1.ServingR\aserving\"\x11\n" +
+	"\x0fGetRightRequest\"\x8e\x01\n" +
+	"\x10GetRightResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12\x10\n" +
+	"\x03set\x18\x02 \x01(\tR\x03set\x124\n" +
+	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\"\x87\x01\n" +
 	"\x17ListLevelChangesRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12\x1f\n" +
 	"\x06server\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x06server\x12\x1e\n" +
 	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\xe8\aR\x05limit\"\x81\x01\n" +
 	"\x18ListLevelChangesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x121\n" +
-	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges2\xcf\x01\n" +
+	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges2\x9e\x02\n" +
 	"\x0eServingService\x12V\n" +
-	"\vListServing\x12\x1e.quorate.v1.ListServingRequest\x1a\x1f.quorate.v1.ListServingResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12e\n" +
+	"\vListServing\x12\x1e.quorate.v1.ListServingRequest\x1a\x1f.quorate.v1.ListServingResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12M\n" +
+	"\bGetRight\x12\x1b.quorate.v1.GetRightRequest\x1a\x1c.quorate.v1.GetRightResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12e\n" +
 	"\x10ListLevelChanges\x12#.quorate.v1.ListLevelChangesRequest\x1a$.quorate.v1.ListLevelChangesResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (
@@ -503,37 +607,43 @@ func file_quorate_v1_serving_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_serving_proto_rawDescData
 }
 
-var file_quorate_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_quorate_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_quorate_v1_serving_proto_goTypes = []any{
 	(*Serving)(nil),                  // 0: quorate.v1.Serving
 	(*LevelChange)(nil),              // 1: quorate.v1.LevelChange
 	(*ListServingRequest)(nil),       // 2: quorate.v1.ListServingRequest
 	(*ListServingResponse)(nil),      // 3: quorate.v1.ListServingResponse
-	(*ListLevelChangesRequest)(nil),  // 4: quorate.v1.ListLevelChangesRequest
-	(*ListLevelChangesResponse)(nil), // 5: quorate.v1.ListLevelChangesResponse
-	(*durationpb.Duration)(nil),      // 6: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 7: google.protobuf.Timestamp
-	(*ReadOptions)(nil),              // 8: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),           // 9: quorate.v1.ResponseHeader
+	(*GetRightRequest)(nil),          // 4: quorate.v1.GetRightRequest
+	(*GetRightResponse)(nil),         // 5: quorate.v1.GetRightResponse
+	(*ListLevelChangesRequest)(nil),  // 6: quorate.v1.ListLevelChangesRequest
+	(*ListLevelChangesResponse)(nil), // 7: quorate.v1.ListLevelChangesResponse
+	(*durationpb.Duration)(nil),      // 8: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 9: google.protobuf.Timestamp
+	(*ReadOptions)(nil),              // 10: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),           // 11: quorate.v1.ResponseHeader
 }
 var file_quorate_v1_serving_proto_depIdxs = []int32{
-	6,  // 0: quorate.v1.Serving.since:type_name -> google.protobuf.Duration
-	7,  // 1: quorate.v1.LevelChange.at:type_name -> google.protobuf.Timestamp
-	8,  // 2: quorate.v1.ListServingRequest.read:type_name -> quorate.v1.ReadOptions
-	9,  // 3: quorate.v1.ListServingResponse.header:type_name -> quorate.v1.ResponseHeader
+	8,  // 0: quorate.v1.Serving.since:type_name -> google.protobuf.Duration
+	9,  // 1: quorate.v1.LevelChange.at:type_name -> google.protobuf.Timestamp
+	10, // 2: quorate.v1.ListServingRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 3: quorate.v1.ListServingResponse.header:type_name -> quorate.v1.ResponseHeader
 	0,  // 4: quorate.v1.ListServingResponse.serving:type_name -> quorate.v1.Serving
-	8,  // 5: quorate.v1.ListLevelChangesRequest.read:type_name -> quorate.v1.ReadOptions
-	9,  // 6: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
-	1,  // 7: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
-	2,  // 8: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
-	4,  // 9: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
-	3,  // 10: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
-	5,  // 11: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	11, // 5: quorate.v1.GetRightResponse.header:type_name -> quorate.v1.ResponseHeader
+	8,  // 6: quorate.v1.GetRightResponse.held_for:type_name -> google.protobuf.Duration
+	10, // 7: quorate.v1.ListLevelChangesRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 8: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
+	1,  // 9: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
+	2,  // 10: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
+	4,  // 11: quorate.v1.ServingService.GetRight:input_type -> quorate.v1.GetRightRequest
+	6,  // 12: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
+	3,  // 13: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
+	5,  // 14: quorate.v1.ServingService.GetRight:output_type -> quorate.v1.GetRightResponse
+	7,  // 15: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
+	13, // [13:16] is the sub-list for method output_type
+	10, // [10:13] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_serving_proto_init() }
@@ -549,7 +659,7 @@ func file_quorate_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_serving_proto_rawDesc), len(file_quorate_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	ServingService_ListServing_FullMethodName      = "/quorate.v1.ServingService/ListServing"
+	ServingService_GetRight_FullMethodName         = "/quorate.v1.ServingService/GetRight"
 	ServingService_ListLevelChanges_FullMethodName = "/quorate.v1.ServingService/ListLevelChanges"
 )
 
@@ -31,6 +32,8 @@ const (
 type ServingServiceClient interface {
 	// ListServing returns, for each set that has one, the server that the group lets advertise a Healthy level (200 or more).
 	ListServing(ctx context.Context, in *ListServingRequest, opts ...grpc.CallOption) (*ListServingResponse, error)
+	// GetRight says whether the member that is called has the right to serve at this moment. It asks no other member.
+	GetRight(ctx context.Context, in *GetRightRequest, opts ...grpc.CallOption) (*GetRightResponse, error)
 	// ListLevelChanges returns the recorded changes of level, newest first: at most 256 are kept for each server.
 	ListLevelChanges(ctx context.Context, in *ListLevelChangesRequest, opts ...grpc.CallOption) (*ListLevelChangesResponse, error)
 }
@@ -47,6 +50,16 @@ func (c *servingServiceClient) ListServing(ctx context.Context, in *ListServingR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListServingResponse)
 	err := c.cc.Invoke(ctx, ServingService_ListServing_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *servingServiceClient) GetRight(ctx context.Context, in *GetRightRequest, opts ...grpc.CallOption) (*GetRightResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRightResponse)
+	err := c.cc.Invoke(ctx, ServingService_GetRight_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -71,6 +84,8 @@ func (c *servingServiceClient) ListLevelChanges(ctx context.Context, in *ListLev
 type ServingServiceServer interface {
 	// ListServing returns, for each set that has one, the server that the group lets advertise a Healthy level (200 or more).
 	ListServing(context.Context, *ListServingRequest) (*ListServingResponse, error)
+	// GetRight says whether the member that is called has the right to serve at this moment. It asks no other member.
+	GetRight(context.Context, *GetRightRequest) (*GetRightResponse, error)
 	// ListLevelChanges returns the recorded changes of level, newest first: at most 256 are kept for each server.
 	ListLevelChanges(context.Context, *ListLevelChangesRequest) (*ListLevelChangesResponse, error)
 	mustEmbedUnimplementedServingServiceServer()
@@ -85,6 +100,9 @@ type UnimplementedServingServiceServer struct{}
 
 func (UnimplementedServingServiceServer) ListServing(context.Context, *ListServingRequest) (*ListServingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListServing not implemented")
+}
+func (UnimplementedServingServiceServer) GetRight(context.Context, *GetRightRequest) (*GetRightResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRight not implemented")
 }
 func (UnimplementedServingServiceServer) ListLevelChanges(context.Context, *ListLevelChangesRequest) (*ListLevelChangesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLevelChanges not implemented")
@@ -128,6 +146,24 @@ func _ServingService_ListServing_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ServingService_GetRight_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRightRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ServingServiceServer).GetRight(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ServingService_GetRight_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ServingServiceServer).GetRight(ctx, req.(*GetRightRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ServingService_ListLevelChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListLevelChangesRequest)
 	if err := dec(in); err != nil {
@@ -156,6 +192,10 @@ var ServingService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListServing",
 			Handler:    _ServingService_ListServing_Handler,
+		},
+		{
+			MethodName: "GetRight",
+			Handler:    _ServingService_GetRight_Handler,
 		},
 		{
 			MethodName: "ListLevelChanges",
