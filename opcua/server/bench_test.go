@@ -43,7 +43,7 @@ func BenchmarkPublish(b *testing.B) {
 		ItemToMonitor:       &ua.ReadValueID{NodeID: levelKey.NodeID(), AttributeID: ua.AttributeIDValue},
 		MonitoringMode:      ua.MonitoringModeReporting,
 		RequestedParameters: &ua.MonitoringParameters{},
-	}}})
+	}}}, nil)
 	if status != ua.StatusOK {
 		b.Fatal(status)
 	}

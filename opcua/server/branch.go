@@ -103,14 +103,14 @@ func (v *services) passesRoot(path *ua.RelativePath) bool {
 
 // createItems makes monitored items. Those of the branch are unknown to the shared space; they are
 // told the true reason, whether there is such a node or not.
-func (v *services) createItems(s *session, r *ua.CreateMonitoredItemsRequest) (ua.Response, ua.StatusCode) {
+func (v *services) createItems(s *session, r *ua.CreateMonitoredItemsRequest, offered offers) (ua.Response, ua.StatusCode) {
 	if slices.ContainsFunc(r.ItemsToCreate, func(c *ua.MonitoredItemCreateRequest) bool {
 		return c != nil && c.ItemToMonitor != nil &&
 			isDiagnosticsArray(space.KeyOf(c.ItemToMonitor.NodeID), c.ItemToMonitor.AttributeID)
 	}) {
 		v.renewSurvey() // For their first values.
 	}
-	resp, status := s.pub.createItems(r)
+	resp, status := s.pub.createItems(r, offered)
 	if created, ok := resp.(*ua.CreateMonitoredItemsResponse); ok && v.cfg.Branch != nil {
 		for i, result := range created.Results {
 			if result.StatusCode == ua.StatusBadNodeIDUnknown && v.cfg.Branch.Owns(space.KeyOf(r.ItemsToCreate[i].ItemToMonitor.NodeID)) {

@@ -43,6 +43,7 @@ type engine struct {
 	wall      func() time.Time // for timestamps only
 	schedule  *schedule
 	hub       *hub
+	feed      Feed // may be nil
 	registry  *registry
 	listeners listeners
 

@@ -63,6 +63,8 @@ type happening struct {
 	typ    space.Key
 	audit  bool // only auditors get it
 	fields map[ua.QualifiedName]*ua.Variant
+
+	selected []*ua.Variant // in place of typ and fields: what another server has selected for one item
 }
 
 // listeners are the items that monitor events. The lock is taken under that of the hub; the queues' are taken under it. It is
@@ -162,7 +164,7 @@ func (it *item) tell(h *happening) {
 	s := it.sub
 	s.queueMu.Lock()
 	defer s.queueMu.Unlock()
-	if it.mode == ua.MonitoringModeDisabled {
+	if it.mode == ua.MonitoringModeDisabled || h.audit && !s.owner.Load().session.mayAudit() {
 		return
 	}
 	s.toldAudit = s.toldAudit || h.audit

@@ -76,6 +76,8 @@ func (e *engine) parseSelection(o *ua.SimpleAttributeOperand) (selection, ua.Sta
 		s.typ = k
 	}
 	switch {
+	case e.isForeignType(s.typ):
+		return s, ua.StatusOK
 	case !e.space.IsSubtype(s.typ, baseEventType):
 		return s, ua.StatusBadTypeDefinitionInvalid
 	case o.AttributeID == ua.AttributeIDNodeID && len(o.BrowsePath) == 0:
@@ -118,6 +120,9 @@ func (s *selection) of(h *happening, types typeTests, sp *space.Space) (*ua.Vari
 
 // list returns what is sent of an event.
 func (f *eventFilter) list(h *happening, handle uint32, sp *space.Space) *ua.EventFieldList {
+	if h.selected != nil {
+		return &ua.EventFieldList{ClientHandle: handle, EventFields: h.selected}
+	}
 	fields := make([]*ua.Variant, len(f.selects))
 	types := make(typeTests)
 	for i := range f.selects {

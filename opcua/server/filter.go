@@ -13,6 +13,7 @@ import (
 type dataFilter struct {
 	trigger  change
 	deadband float64 // a number has to differ by more than this from the one that was queued last; negative: any difference counts
+	percent  bool    // deadband is in percent of a range that only the Feed knows
 }
 
 // passes reports whether a sample counts. c is how it differs from the sample before; reference is the one that was queued last.
@@ -126,6 +127,10 @@ func (e *engine) parseFilter(x *ua.ExtensionObject, key watchKey) (dataFilter, u
 		return filter, ua.StatusBadMonitoredItemFilterInvalid
 	}
 	var status ua.StatusCode
+	if e.isRemote(key.node) {
+		filter.deadband, filter.percent, status = remoteDeadband(f)
+		return filter, status
+	}
 	filter.deadband, status = e.deadband(f, key.node)
 	return filter, status
 }

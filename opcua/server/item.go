@@ -19,6 +19,8 @@ type item struct {
 
 	pace // under watch.mu
 
+	remote *remoteItem // takes the place of the watch for another server's node, and adds to the events of our Server object; never changes
+
 	filter    dataFilter    // which changes count; under watch.mu
 	reference *ua.DataValue // the value that was queued last, from which a dead-band counts; under watch.mu
 

@@ -12,8 +12,8 @@ import (
 // The MonitoredItem service set (Part 4 §5.13).
 
 // createItems makes monitored items. Values are read and watches begun without the publisher's lock, so that a call with
-// many items holds up no publishing cycle.
-func (p *publisher) createItems(r *ua.CreateMonitoredItemsRequest) (ua.Response, ua.StatusCode) {
+// many items holds up no publishing cycle. Nothing is waited for: offered has what other servers have said of their nodes, if they were asked.
+func (p *publisher) createItems(r *ua.CreateMonitoredItemsRequest, offered offers) (ua.Response, ua.StatusCode) {
 	e := p.engine
 	if status := e.operations(len(r.ItemsToCreate)); status != ua.StatusOK {
 		return nil, status
@@ -33,6 +33,9 @@ func (p *publisher) createItems(r *ua.CreateMonitoredItemsRequest) (ua.Response,
 	for i, c := range r.ItemsToCreate {
 		results[i] = &block[i]
 		it, result, status := e.newItem(s, c, r.TimestampsToReturn, interval)
+		if offer, ok := offered[i]; ok && status == ua.StatusOK && it.read.node != serverObject {
+			result, status = offer.accept(&it.read)
+		}
 		if status != ua.StatusOK {
 			block[i].StatusCode, block[i].FilterResult = status, result
 			continue
@@ -64,15 +67,18 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 	if read.DataEncoding != nil {
 		key.encoding = *read.DataEncoding
 	}
-	key.access = s.owner.Load().session.accessAt(e.space, key)
-	if status := e.probe(key); status != ua.StatusOK {
-		return nil, nil, status
-	}
 	it = &item{
 		sub:    s,
 		handle: params.ClientHandle,
 		mode:   c.MonitoringMode,
 		queue:  valueQueue{size: int(min(params.QueueSize, math.MaxInt32)), discardOldest: params.DiscardOldest},
+	}
+	if e.isRemote(key.node) {
+		return it, nil, e.newRemoteItem(it, key, params, publishing)
+	}
+	key.access = s.owner.Load().session.accessAt(e.space, key)
+	if status := e.probe(key); status != ua.StatusOK {
+		return nil, nil, status
 	}
 	if key.attribute == ua.AttributeIDEventNotifier {
 		if key.node != serverObject {
@@ -80,6 +86,10 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 		}
 		it.hears = true
 		it.events, result, status = e.parseEventFilter(params.Filter)
+		if e.feed != nil && status == ua.StatusOK {
+			it.remote = &remoteItem{item: it}
+			it.remote.events, status = e.forwardedFilter(params.Filter)
+		}
 	} else {
 		it.filter, status = e.parseFilter(params.Filter, key)
 		it.large = isDiagnosticsArray(key.node, key.attribute)
@@ -123,7 +133,7 @@ func (p *publisher) add(it *item) ua.MonitoredItemCreateResult {
 }
 
 // modifyItems changes items. An item whose way of being read changes gets its current value anew.
-func (p *publisher) modifyItems(r *ua.ModifyMonitoredItemsRequest) (ua.Response, ua.StatusCode) {
+func (p *publisher) modifyItems(r *ua.ModifyMonitoredItemsRequest, offered offers) (ua.Response, ua.StatusCode) {
 	if status := p.engine.operations(len(r.ItemsToModify)); status != ua.StatusOK {
 		return nil, status
 	}
@@ -142,7 +152,7 @@ func (p *publisher) modifyItems(r *ua.ModifyMonitoredItemsRequest) (ua.Response,
 	for i, m := range r.ItemsToModify {
 		results[i] = &ua.MonitoredItemModifyResult{StatusCode: ua.StatusBadMonitoredItemIDInvalid}
 		if it := s.items[m.MonitoredItemID]; it != nil {
-			results[i].StatusCode, results[i].FilterResult = s.modify(it, m.RequestedParameters, r.TimestampsToReturn, watches)
+			results[i].StatusCode, results[i].FilterResult = s.modify(it, m.RequestedParameters, r.TimestampsToReturn, offered[i], watches)
 			results[i].RevisedSamplingInterval = milliseconds(it.read.interval)
 			results[i].RevisedQueueSize = uint32(it.queue.size)
 		}
@@ -152,14 +162,26 @@ func (p *publisher) modifyItems(r *ua.ModifyMonitoredItemsRequest) (ua.Response,
 }
 
 // modify changes one item. owner.mu is held.
-func (s *subscription) modify(it *item, params *ua.MonitoringParameters, ts ua.TimestampsToReturn, watches joined) (status ua.StatusCode, result *ua.ExtensionObject) {
+func (s *subscription) modify(it *item, params *ua.MonitoringParameters, ts ua.TimestampsToReturn, offer Offer, watches joined) (status ua.StatusCode, result *ua.ExtensionObject) {
 	e := s.engine
 	var filter dataFilter
 	var events *eventFilter
-	if it.hears {
-		events, result, status = e.parseEventFilter(params.Filter)
-	} else {
+	var forwarded *ua.EventFilter
+	key := it.read
+	key.timestamps = ts
+	key = e.reviseSampling(params.SamplingInterval, s.interval, key)
+	switch {
+	case it.hears && key.node == serverObject:
+		if events, result, status = e.parseEventFilter(params.Filter); status == ua.StatusOK && it.remote != nil {
+			forwarded, status = e.forwardedFilter(params.Filter)
+		}
+	case it.remote == nil:
 		filter, status = e.parseFilter(params.Filter, it.read)
+	default:
+		if filter, forwarded, status = e.parseRemoteFilter(params.Filter, key); status == ua.StatusOK {
+			events = e.ownSelections(forwarded)
+			result, status = offer.accept(&key)
+		}
 	}
 	if status != ua.StatusOK {
 		return status, result
@@ -177,11 +199,13 @@ func (s *subscription) modify(it *item, params *ua.MonitoringParameters, ts ua.T
 
 	if it.hears {
 		e.refilter(it, events)
+	}
+	if it.remote != nil {
+		e.modifyRemote(it, key, filter, forwarded)
+	}
+	if it.hears || it.remote != nil {
 		return ua.StatusOK, result
 	}
-	key := it.read
-	key.timestamps = ts
-	key = e.reviseSampling(params.SamplingInterval, s.interval, key)
 	if key == it.read && filter == it.filter {
 		return ua.StatusOK, nil
 	}

@@ -106,7 +106,7 @@ var DefaultLimits = Limits{
 	DefaultKeepAliveCount:      10,
 	MaxKeepAliveCount:          100_000,
 	MaxLifetimeCount:           300_000,
-	MaxItemsPerSubscription:    20_000,
+	MaxItemsPerSubscription:    100_000,
 	MaxNotificationsPerPublish: 1000,
 	MaxUnacknowledged:          40,
 

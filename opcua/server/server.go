@@ -50,6 +50,9 @@ type Config struct {
 	// Remote is the nodes that other servers hold. Nil is none.
 	Remote Remote
 
+	// Feed gives monitored items the values and events of other servers' nodes. Nil is none.
+	Feed Feed
+
 	// Offers, Certificate, Verify and Conceal are as in channel.Config.
 	Offers      []channel.SecurityOffer
 	Certificate func() (chain []byte, key *rsa.PrivateKey)

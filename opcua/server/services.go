@@ -44,6 +44,7 @@ func newServices(cfg Config, limits Limits) *services {
 		sessionIDs: newIDSource(),
 		signing:    make(chan struct{}, limits.MaxSignatures),
 	}
+	v.engine.feed = cfg.Feed
 	v.sessions = newSessions(&v.limits)
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.methods = v.allMethods()
@@ -144,6 +145,11 @@ func (v *services) inSession(ch secureChannel, s *session, status ua.StatusCode,
 	if !s.bound.Load().identity.allows(req) {
 		return nil, ua.StatusBadUserAccessDenied
 	}
+	if v.cfg.Feed != nil {
+		if t := v.feedTrip(s, req); t != nil {
+			return v.startTrip(s, ch, requestID, req, t)
+		}
+	}
 	if v.cfg.Remote != nil {
 		if t := v.tripFor(s, req); t != nil {
 			return v.startTrip(s, ch, requestID, req, t)
@@ -191,9 +197,9 @@ func (v *services) dispatch(in scope, s *session, req ua.Request) (ua.Response, 
 	case *ua.TransferSubscriptionsRequest:
 		return s.pub.transfer(r)
 	case *ua.CreateMonitoredItemsRequest:
-		return v.createItems(s, r)
+		return v.createItems(s, r, nil)
 	case *ua.ModifyMonitoredItemsRequest:
-		return s.pub.modifyItems(r)
+		return s.pub.modifyItems(r, nil)
 	case *ua.SetMonitoringModeRequest:
 		return s.pub.setMode(r)
 	case *ua.SetTriggeringRequest:

@@ -211,6 +211,10 @@ func (s *session) signed() bool {
 func (s *subscription) resend() {
 	h := s.engine.hub
 	for _, it := range s.items {
+		if it.remote != nil {
+			it.remote.resend()
+			continue
+		}
 		h.mu.Lock()
 		if w := it.watch; w != nil {
 			w.mu.Lock()

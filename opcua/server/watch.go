@@ -99,8 +99,13 @@ func (h *hub) join(it *item, key watchKey, j joined) {
 	if it.left || it.watch != nil {
 		return
 	}
-	if it.hears {
+	if it.hears && key.node == serverObject {
 		h.engine.listen(it)
+	}
+	if it.remote != nil {
+		it.remote.begin(key)
+	}
+	if it.hears || it.remote != nil {
 		return
 	}
 	now, interval := h.engine.schedule.now(), key.interval
@@ -135,6 +140,9 @@ func (h *hub) leave(it *item, forGood bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	it.left = it.left || forGood
+	if it.remote != nil {
+		it.remote.end()
+	}
 	if it.hears {
 		h.engine.ignore(it)
 		return

@@ -89,7 +89,7 @@ func (e *engine) parseElement(c *ua.ContentFilterElement, index, elements int, r
 	}
 	if el.op == ua.FilterOperatorOfType && r.StatusCode == ua.StatusOK {
 		k, ok := nodeKey(el.operands[0].literal)
-		if !ok || !e.space.IsSubtype(k, baseEventType) {
+		if !ok || !e.space.IsSubtype(k, baseEventType) && !e.isForeignType(k) {
 			r.StatusCode, r.OperandStatusCodes[0] = ua.StatusBadFilterOperandInvalid, ua.StatusBadTypeDefinitionInvalid
 		}
 	}
