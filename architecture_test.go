@@ -133,12 +133,14 @@ var arrows = []struct {
 	{"gateway", []string{"proto", "clock", "mutant", "opcua", "telemetry"}, "it is handed its set and the namespaces, and knows nothing of node, so that values need no leader"},
 	{"gateway/source", []string{"opcua/session", "opcua/wire"}, "it knows one source, and nothing of the group"},
 	{"gateway/plant", []string{"opcua/channel", "opcua/nodeset", "opcua/server", "opcua/space"}, "it is a plant's server, which knows nothing of Quorate"},
+	{"gateway/address", []string{"proto"}, "it knows an interface, and the right by a function"},
+	{"gateway/guard", []string{"gateway/address"}, "it has to work when all else of a member doesn't"},
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},
 	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"proto", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
-		"cmd", []string{"proto", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
+		"cmd", []string{"proto", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",
 	},
 }

@@ -21,6 +21,8 @@ import (
 	"quorate/admin"
 	"quorate/devices"
 	"quorate/gateway"
+	"quorate/gateway/address"
+	"quorate/gateway/guard"
 	"quorate/leases"
 	"quorate/node"
 	"quorate/opcua/endpoint"
@@ -57,6 +59,10 @@ type Member struct {
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
+
+	// guard acts for this member when it hangs or has died.
+	guard  *guard.Guard
+	holder holder
 
 	// stopManager ends the manager's loop.
 	stopManager context.CancelFunc
@@ -125,6 +131,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.relay = relay.New(p.raft)
+	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
 	}
@@ -164,7 +171,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	p.undo = append(p.undo, func() error { return m.opcua.Shutdown(context.Background()) })
-	return m, nil
+	return m, p.openAddress(m)
 }
 
 // newManager makes the manager of the member's ServiceLevel.

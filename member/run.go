@@ -16,6 +16,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.running.Go(func() { m.followSources(ctx) })
+	m.running.Go(func() { m.followAddress(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },

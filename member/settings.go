@@ -51,6 +51,8 @@ type Settings struct {
 
 	// file is the configuration file, if there is one. It is no setting.
 	file string
+
+	guard []string // see SetGuard
 }
 
 // listenSettings are one listener: where it listens, and what others connect to where that differs.

@@ -19,6 +19,7 @@ import (
 )
 
 func main() {
+	guardCommand = []string{os.Args[0], "guard"}
 	os.Exit(run(os.Args[1:], streams{in: os.Stdin, out: os.Stdout, err: os.Stderr}))
 }
 

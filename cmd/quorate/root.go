@@ -63,7 +63,7 @@ Exit codes: 0 done, 1 local error, 2 refused or failed remotely, 3 precondition 
 	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp)))
 
 	root.AddCommand(
-		newDev(o), newServe(o),
+		newDev(o), newServe(o), newGuard(o),
 		newStatus(o), newTop(o), newGroup(o),
 		newTopology(o), newApply(o), newLevel(o), newLease(o), newMaintenance(o), newMember(o),
 		newRun(o), newPartition(o), newInstance(o),

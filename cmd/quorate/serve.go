@@ -31,6 +31,7 @@ over and leaves. The second one ends it at once.`,
 				return err
 			}
 			setGCPercent()
+			s.SetGuard(guardCommand)
 			running, err := member.Open(s, buildVersion(), member.NewLogger(s, o.std.err))
 			if err != nil {
 				return err

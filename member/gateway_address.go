@@ -1,0 +1,93 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"quorate/gateway/address"
+	"quorate/gateway/guard"
+	"quorate/node"
+	quoratev1 "quorate/proto/quorate/v1"
+)
+
+// SetGuard names the arguments, from the program's name on, with which this program runs guard.Run.
+// A member without them has no guard, and holds no address.
+func (s *Settings) SetGuard(command []string) { s.guard = command }
+
+// holder is what a member needs to hold its set's address, and to follow another that did.
+type holder struct {
+	peers  *address.Peers
+	keeper *address.Keeper
+}
+
+// openAddress makes the keeper of the address, which does nothing until followAddress runs.
+func (p *parts) openAddress(m *Member) error {
+	listening, ok := p.opcua.Addr().(*net.TCPAddr)
+	if !ok {
+		return errors.New("opcua.address: it is no TCP port")
+	}
+	m.holder.keeper = address.New(address.Config{
+		Right: func() (time.Duration, uint64) {
+			right := m.manager.Load().Right()
+			return right.Left, right.Term
+		},
+		Guard: m.guard, Peers: m.holder.peers, Listening: listening, Logger: p.logger,
+		Serve: func(l net.Listener) error { return m.opcua.Serve(l) },
+	})
+	p.opcua = m.holder.keeper.Listener(p.opcua)
+	return nil
+}
+
+// followAddress has a guard, and the address with the right, while this member's set has sources or
+// an address, until ctx ends.
+func (m *Member) followAddress(ctx context.Context) {
+	defer m.manager.Load().Subscribe(m.holder.keeper.Look)()
+	defer m.restAddress()
+	for {
+		changed := m.node.Changed() // Before looking, so that no change falls between.
+		if set, _, _ := m.node.Local().State.Server(m.node.ID()); set.GetAddress() != nil || len(set.GetSources()) > 0 {
+			m.keepAddress(set)
+		} else {
+			m.restAddress()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-time.After(addressPause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// addressPause is the least time between two looks at the set, however busy the group is.
+const addressPause = 20 * time.Millisecond
+
+func (m *Member) keepAddress(set *quoratev1.RedundantSet) {
+	h := &m.holder
+	group := address.Group{
+		Member: m.node.ID(), Dial: m.node.Bulk,
+		Admit: func(ctx context.Context) error {
+			return m.node.AnswerMember(ctx, "address", func(node.Caller) error { return nil })
+		},
+	}
+	for _, server := range set.GetServers() {
+		if record, ok := m.node.Local().State.Member(server.GetMember()); ok && record.GetId() != group.Member {
+			group.Others = append(group.Others, record.GetId())
+		}
+	}
+	h.peers.Join(group)
+	m.guard.Start(guard.Will{})
+	// The group has checked it; none is the zero Address.
+	a, _ := address.Parse(set.GetAddress().GetIp(), set.GetAddress().GetInterface())
+	h.keeper.Keep(a)
+}
+
+func (m *Member) restAddress() {
+	m.holder.keeper.Rest()
+	m.guard.Stop()
+}
