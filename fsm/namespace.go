@@ -21,7 +21,7 @@ const (
 // Reasons of refusals that concern namespaces.
 const (
 	ReasonUnknownSource     = "UNKNOWN_SOURCE"
-	ReasonInvalidNamespace  = "INVALID_NAMESPACE"
+	ReasonInValidNamespace  = "INVALID_NAMESPACE"
 	ReasonTooManyNamespaces = "TOO_MANY_NAMESPACES"
 )
 
@@ -96,7 +96,8 @@ func useIn(row *quoratev1.Namespace, set string) *quoratev1.NamespaceUse {
 	return nil
 }
 
-func validNamespace(uri string) bool { return len(uri) <= MaxURLBytes && printable(uri) }
+// ValidNamespace says whether the table can hold a URI.
+func ValidNamespace(uri string) bool { return len(uri) <= MaxURLBytes && printable(uri) }
 
 func (a *application) addNamespaces(c *logv1.AddNamespaces) (*logv1.Outcome, *Refusal) {
 	topology := a.CurrentGeneration().GetTopology()
@@ -106,8 +107,8 @@ func (a *application) addNamespaces(c *logv1.AddNamespaces) (*logv1.Outcome, *Re
 	}
 	table, known := slices.Clone(a.namespaces), a.namespaces.of(c.GetSet(), c.GetSource())
 	for i, uri := range c.GetUris() {
-		if !validNamespace(uri) {
-			return nil, invalid(ReasonInvalidNamespace, fmt.Sprintf("uris[%d]", i),
+		if !ValidNamespace(uri) {
+			return nil, invalid(ReasonInValidNamespace, fmt.Sprintf("uris[%d]", i),
 				"%s is longer than %d bytes, or has control characters", quote(uri), MaxURLBytes)
 		}
 		if known[uri] == 0 && len(table) <= MaxNamespaces {
@@ -174,7 +175,7 @@ func (s *State) checkNamespaces() error {
 		shown[uri] = true
 		for _, use := range row.GetUses() {
 			key := [3]string{use.GetSet(), use.GetSource(), use.GetUri()}
-			if !validID(key[0]) || !validID(key[1]) || !validNamespace(key[2]) || used[key] || useIn(row, key[0]) != use {
+			if !validID(key[0]) || !validID(key[1]) || !ValidNamespace(key[2]) || used[key] || useIn(row, key[0]) != use {
 				return fmt.Errorf("namespace %d has a use that is not valid, has two indexes, or is the second of its set", row.GetIndex())
 			}
 			used[key] = true

@@ -1,28 +1,18 @@
 package member
 
 import (
-	"context"
+	"path/filepath"
 
 	"quorate/gateway"
 )
 
-// openGateway makes the gateway. It has no sources until followSources runs.
-func (p *parts) openGateway(m *Member) {
-	m.gateway = gateway.New(gateway.Config{Member: p.settings.Member, Logger: p.logger})
+// openGateway makes the gateway. It has no sources until its feed starts.
+func (p *parts) openGateway(m *Member, application *application) {
+	m.sources = p.newSourceFeed(m, filepath.Join(p.settings.DataDir, sourcesFile))
+	m.login = sourceLogin{p.settings, application}
+	m.gateway = gateway.New(gateway.Config{
+		Member: p.settings.Member, Logger: p.logger,
+		Session: m.login.options, Indexes: m.sources.indexes,
+	})
 	p.undo = append(p.undo, func() error { m.gateway.Close(); return nil })
-}
-
-// followSources hands the gateway this member's set whenever it changes, until ctx ends.
-func (m *Member) followSources(ctx context.Context) {
-	for {
-		changed := m.node.Changed() // Before looking, so that no change falls between.
-		if set, _, _ := m.node.Local().State.Server(m.node.ID()); set != m.gateway.Set() {
-			m.gateway.Apply(set, nil)
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
 }

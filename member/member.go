@@ -59,6 +59,8 @@ type Member struct {
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
+	sources *sourceFeed
+	login   sourceLogin
 
 	// guard acts for this member when it hangs or has died.
 	guard  *guard.Guard
@@ -145,7 +147,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.manager.Store(manager)
-	p.openGateway(m)
+	p.openGateway(m, application)
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,8 @@ func (m *Member) start(p *parts) {
 	m.stopManager = cancel
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
-	m.running.Go(func() { m.followSources(ctx) })
+	m.sources.start()
+	m.running.Go(func() { m.sources.follow(ctx) })
 	m.running.Go(func() { m.followAddress(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },

@@ -45,6 +45,7 @@ type Settings struct {
 	Adapters   adapterSettings    `koanf:"adapters"`
 	Outbox     outboxSettings     `koanf:"outbox"`
 	Origins    originSettings     `koanf:"origins"`
+	Gateway    gatewaySettings    `koanf:"gateway"`
 	Log        logSettings        `koanf:"log"`
 	Clock      clockSettings      `koanf:"clock"`
 	Upgrade    upgradeSettings    `koanf:"upgrade"`

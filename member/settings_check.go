@@ -74,6 +74,7 @@ func (s *Settings) check() error {
 	s.checkAdapters(&f)
 	s.checkOutbox(&f)
 	s.checkOrigins(&f)
+	s.checkGateway(&f)
 	s.Raft.checkTiming(&f)
 	oneOf(&f, "storage.logStore", s.Storage.LogStore, node.LogStoreBolt, node.LogStoreWAL)
 	between(&f, "storage.snapshotEntries", s.Storage.SnapshotEntries, node.MinSnapshotEntries, node.MaxSnapshotEntries)

@@ -106,14 +106,18 @@ func (s *Settings) checkOrigins(f *findings) {
 		between(f, key+".timeout", h.Timeout, minOriginWait, maxOriginTimeout)
 		between(f, key+".failures", h.Failures, 1, maxOriginFailures)
 	}
-	for i, secret := range s.Origins.Secrets {
-		key := fmt.Sprintf("origins.secrets[%d]", i)
-		if first := slices.IndexFunc(s.Origins.Secrets, func(o secretSettings) bool { return o.Name == secret.Name }); first < i {
-			f.add(key+".name", "is the same as that of origins.secrets[%d]", first)
+	checkSecrets(f, "origins.secrets", s.Origins.Secrets)
+	s.checkOriginDirectories(f)
+}
+
+func checkSecrets(f *findings, setting string, secrets []secretSettings) {
+	for i, secret := range secrets {
+		key := fmt.Sprintf("%s[%d]", setting, i)
+		if first := slices.IndexFunc(secrets, func(o secretSettings) bool { return o.Name == secret.Name }); first < i {
+			f.add(key+".name", "is the same as that of %s[%d]", setting, first)
 		}
 		secret.check(f, key)
 	}
-	s.checkOriginDirectories(f)
 }
 
 // check quotes no variable: who mistakes the key has put the secret itself there.
@@ -197,6 +201,9 @@ func (s *Settings) ownPaths() []ownPath {
 	for i, secret := range s.Origins.Secrets {
 		named = append(named, ownPath{fmt.Sprintf("origins.secrets[%d].file", i), secret.File})
 	}
+	for i, secret := range s.Gateway.Secrets {
+		named = append(named, ownPath{fmt.Sprintf("gateway.secrets[%d].file", i), secret.File})
+	}
 	named = append(named, ownPath{"the member's environment and memory", "/proc"})
 	var all []ownPath
 	for _, o := range named {
@@ -230,12 +237,9 @@ func spellings(path string) []string {
 
 // opener opens origins within what the settings allow.
 func (s *Settings) opener() *drivers.Opener {
-	opener := &drivers.Opener{Directories: s.Origins.Directories}
+	opener := &drivers.Opener{Directories: s.Origins.Directories, Secrets: secretsOf(s.Origins.Secrets)}
 	for _, own := range s.ownPaths() {
 		opener.Forbidden = append(opener.Forbidden, own.path)
-	}
-	for _, secret := range s.Origins.Secrets {
-		opener.Secrets = append(opener.Secrets, drivers.Secret{Name: secret.Name, File: secret.File, Variable: secret.Variable, Hosts: secret.Hosts})
 	}
 	return opener
 }

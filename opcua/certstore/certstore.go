@@ -58,6 +58,8 @@ const (
 	ClientApplication Use = iota
 	// User is the certificate of a user token (Part 6 §6.2.4).
 	User
+	// serverApplication is a server's application instance certificate.
+	serverApplication
 )
 
 // Options are how a store judges. The zero Options are for client applications.
@@ -143,7 +145,12 @@ func Open(dir string, o Options) (*Store, error) {
 // Verify judges what a peer showed: a DER certificate, and possibly its issuers after it. It is StatusOK, or the status of
 // the first step of Part 4 §6.1.3 that failed. One that is merely not trusted, or whose issuers are unknown, is kept in
 // rejected/certs.
-func (s *Store) Verify(chain []byte) ua.StatusCode {
+func (s *Store) Verify(chain []byte) ua.StatusCode { return s.verify(chain, s.o.Use) }
+
+// VerifyServer is Verify for the certificate of a server to which this application connects.
+func (s *Store) VerifyServer(chain []byte) ua.StatusCode { return s.verify(chain, serverApplication) }
+
+func (s *Store) verify(chain []byte, use Use) ua.StatusCode {
 	if len(chain) > MaxChainBytes {
 		return ua.StatusBadCertificateInvalid
 	}
@@ -155,7 +162,7 @@ func (s *Store) Verify(chain []byte) ua.StatusCode {
 	if len(certificates) > MaxChain {
 		return ua.StatusBadCertificateInvalid
 	}
-	status := s.current().judge(certificates, s.o.Now(), s.o.Use, s.o.RequireRevocationLists)
+	status := s.current().judge(certificates, s.o.Now(), use, s.o.RequireRevocationLists)
 	if status != ua.StatusOK {
 		s.refused(certificates[0], status)
 	}

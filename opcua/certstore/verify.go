@@ -135,8 +135,12 @@ func usable(c *x509.Certificate, use Use) bool {
 	if len(c.ExtKeyUsage) == 0 {
 		return len(c.UnknownExtKeyUsage) == 0
 	}
+	wanted := x509.ExtKeyUsageClientAuth
+	if use == serverApplication {
+		wanted = x509.ExtKeyUsageServerAuth
+	}
 	for _, u := range c.ExtKeyUsage {
-		if u == x509.ExtKeyUsageClientAuth || u == x509.ExtKeyUsageAny {
+		if u == wanted || u == x509.ExtKeyUsageAny {
 			return true
 		}
 	}

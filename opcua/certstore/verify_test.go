@@ -149,6 +149,12 @@ func TestKeysAndUsages(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, got, x.want)
 		}
 	}
+	client := self(func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} })
+	s.put(t, trustedCerts, "server", server.Raw)
+	s.put(t, trustedCerts, "client", client.Raw)
+	if a, b := s.VerifyServer(server.Raw), s.VerifyServer(client.Raw); a != ua.StatusOK || b != ua.StatusBadCertificateUseNotAllowed {
+		t.Errorf("as a server: a server's is %v, a client's %v", a, b)
+	}
 }
 
 // sha1Certificate says that its signature is one of SHA-1, which nothing here can make any more.

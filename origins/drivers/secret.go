@@ -24,28 +24,32 @@ type Secret struct {
 	Hosts []string
 }
 
-// secret returns the secret that a field of an origin names, if the server at HOST or HOST:PORT
-// may get it. It is nil if the field is empty.
 func (o *Opener) secret(field, name, address, defaultPort string) (driver.Secret, error) {
+	return FindSecret(o.Secrets, "origins.secrets", field, name, address, defaultPort)
+}
+
+// FindSecret returns the secret that a field names among those of a member's setting, if the server
+// at HOST or HOST:PORT may get it. It is nil if the field is empty.
+func FindSecret(secrets []Secret, setting, field, name, address, defaultPort string) (driver.Secret, error) {
 	if name == "" {
 		return nil, nil
 	}
-	i := slices.IndexFunc(o.Secrets, func(s Secret) bool { return s.Name == name })
+	i := slices.IndexFunc(secrets, func(s Secret) bool { return s.Name == name })
 	if i < 0 {
 		// The name is left out: it may be a password that was typed in its place.
-		return nil, fmt.Errorf("%s names no secret of this member: add it to the member's setting origins.secrets", field)
+		return nil, fmt.Errorf("%s names no secret of this member: add it to the member's setting %s", field, setting)
 	}
 	host, port := splitAddress(address)
 	if port == "" {
 		port = defaultPort
 	}
-	for _, allowed := range o.Secrets[i].Hosts {
+	for _, allowed := range secrets[i].Hosts {
 		if h, p := splitAddress(allowed); h != "" && lower(h) == lower(host) && (p == "" || p == port) {
-			return o.Secrets[i].read, nil
+			return func() (string, error) { return secrets[i].read(setting) }, nil
 		}
 	}
-	return nil, fmt.Errorf("%s: this member does not give the secret %q to %q: add that to its hosts in the member's setting origins.secrets",
-		field, name, net.JoinHostPort(host, port))
+	return nil, fmt.Errorf("%s: this member does not give the secret %q to %q: add that to its hosts in the member's setting %s",
+		field, name, net.JoinHostPort(host, port), setting)
 }
 
 // lower folds ASCII alone: letters that Unicode takes for the same may be another host.
@@ -81,7 +85,7 @@ func endpointAddress(endpoint string) (address, defaultPort string, err error) {
 }
 
 // read drops what editors add: a byte order mark, and the end of the last line.
-func (s Secret) read() (string, error) {
+func (s Secret) read(setting string) (string, error) {
 	text, err := s.text()
 	if err == nil {
 		text = strings.TrimPrefix(text, "\ufeff")
@@ -99,7 +103,7 @@ func (s Secret) read() (string, error) {
 			return text, nil
 		}
 	}
-	return "", fmt.Errorf("the secret %q of this member's setting origins.secrets: %w", s.Name, err)
+	return "", fmt.Errorf("the secret %q of this member's setting %s: %w", s.Name, setting, err)
 }
 
 func (s Secret) text() (string, error) {

@@ -48,7 +48,7 @@ func TestSecretIsReadEachTime(t *testing.T) {
 	file := Secret{Name: "nas", File: filepath.Join(t.TempDir(), "secret")}
 	variable := Secret{Name: "nas", Variable: "QUORATE_TEST_OF_SECRETS"}
 	for _, s := range []Secret{file, variable, {Name: "nas", File: t.TempDir()}} {
-		if _, err := s.read(); err == nil || !strings.Contains(err.Error(), `"nas" of this member's setting origins.secrets`) {
+		if _, err := s.read("origins.secrets"); err == nil || !strings.Contains(err.Error(), `"nas" of this member's setting origins.secrets`) {
 			t.Errorf("a secret that is not there: %v", err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestSecretIsReadEachTime(t *testing.T) {
 		write(t, file.File, text)
 		t.Setenv(variable.Variable, text)
 		for _, s := range []Secret{file, variable} {
-			got, err := s.read()
+			got, err := s.read("origins.secrets")
 			if got != want || (err != nil) != (want == "") || err != nil && strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("%.20q: got %.20q, %v", text, got, err)
 			}

@@ -94,11 +94,74 @@ func (x *SavedRegistry) GetPins() map[string]string {
 	return nil
 }
 
+// SavedSources is a member's copy of its set and of the table of namespaces, by which it shows its
+// sources after a restart until it has caught up with the group.
+type SavedSources struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// That of the state from which it was taken.
+	Revision      uint64           `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Set           *v1.RedundantSet `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Namespaces    []*v1.Namespace  `protobuf:"bytes,3,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedSources) Reset() {
+	*x = SavedSources{}
+	mi := &file_quorate_peer_v1_registry_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedSources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedSources) ProtoMessage() {}
+
+func (x *SavedSources) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_peer_v1_registry_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedSources.ProtoReflect.Descriptor instead.
+func (*SavedSources) Descriptor() ([]byte, []int) {
+	return file_quorate_peer_v1_registry_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SavedSources) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SavedSources) GetSet() *v1.RedundantSet {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *SavedSources) GetNamespaces() []*v1.Namespace {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
 var File_quorate_peer_v1_registry_proto protoreflect.FileDescriptor
 
 const file_quorate_peer_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1equorate/peer/v1/registry.proto\x12\x0fquorate.peer.v1\x1a quorate/v1/origin_settings.proto\"\x81\x02\n" +
+	"\x1equorate/peer/v1/registry.proto\x12\x0fquorate.peer.v1\x1a quorate/v1/origin_settings.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\"\x81\x02\n" +
 	"\rSavedRegistry\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
 	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12/\n" +
@@ -106,7 +169,13 @@ const file_quorate_peer_v1_registry_proto_rawDesc = "" +
 	"\x04pins\x18\x04 \x03(\v2(.quorate.peer.v1.SavedRegistry.PinsEntryR\x04pins\x1a7\n" +
 	"\tPinsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B&Z$quorate/proto/quorate/peer/v1;peerv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x01\n" +
+	"\fSavedSources\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
+	"\x03set\x18\x02 \x01(\v2\x18.quorate.v1.RedundantSetR\x03set\x125\n" +
+	"\n" +
+	"namespaces\x18\x03 \x03(\v2\x15.quorate.v1.NamespaceR\n" +
+	"namespacesB&Z$quorate/proto/quorate/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_quorate_peer_v1_registry_proto_rawDescOnce sync.Once
@@ -120,22 +189,27 @@ func file_quorate_peer_v1_registry_proto_rawDescGZIP() []byte {
 	return file_quorate_peer_v1_registry_proto_rawDescData
 }
 
-var file_quorate_peer_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_quorate_peer_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_quorate_peer_v1_registry_proto_goTypes = []any{
-	(*SavedRegistry)(nil), // 0: quorate.peer.v1.SavedRegistry
-	nil,                   // 1: quorate.peer.v1.SavedRegistry.PinsEntry
-	(*v1.Origin)(nil),     // 2: quorate.v1.Origin
-	(*v1.Subtree)(nil),    // 3: quorate.v1.Subtree
+	(*SavedRegistry)(nil),   // 0: quorate.peer.v1.SavedRegistry
+	(*SavedSources)(nil),    // 1: quorate.peer.v1.SavedSources
+	nil,                     // 2: quorate.peer.v1.SavedRegistry.PinsEntry
+	(*v1.Origin)(nil),       // 3: quorate.v1.Origin
+	(*v1.Subtree)(nil),      // 4: quorate.v1.Subtree
+	(*v1.RedundantSet)(nil), // 5: quorate.v1.RedundantSet
+	(*v1.Namespace)(nil),    // 6: quorate.v1.Namespace
 }
 var file_quorate_peer_v1_registry_proto_depIdxs = []int32{
-	2, // 0: quorate.peer.v1.SavedRegistry.origins:type_name -> quorate.v1.Origin
-	3, // 1: quorate.peer.v1.SavedRegistry.subtrees:type_name -> quorate.v1.Subtree
-	1, // 2: quorate.peer.v1.SavedRegistry.pins:type_name -> quorate.peer.v1.SavedRegistry.PinsEntry
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 0: quorate.peer.v1.SavedRegistry.origins:type_name -> quorate.v1.Origin
+	4, // 1: quorate.peer.v1.SavedRegistry.subtrees:type_name -> quorate.v1.Subtree
+	2, // 2: quorate.peer.v1.SavedRegistry.pins:type_name -> quorate.peer.v1.SavedRegistry.PinsEntry
+	5, // 3: quorate.peer.v1.SavedSources.set:type_name -> quorate.v1.RedundantSet
+	6, // 4: quorate.peer.v1.SavedSources.namespaces:type_name -> quorate.v1.Namespace
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_quorate_peer_v1_registry_proto_init() }
@@ -149,7 +223,7 @@ func file_quorate_peer_v1_registry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_peer_v1_registry_proto_rawDesc), len(file_quorate_peer_v1_registry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
