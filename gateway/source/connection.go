@@ -38,6 +38,7 @@ type connection struct {
 	heard   atomic.Int64 // when the source last answered, as a time.Duration since began
 	latency atomic.Int64
 	names   namespaces
+	layouts layouts
 }
 
 // connect opens a session, and returns it if the source is fit and its namespaces have indexes.
@@ -62,6 +63,7 @@ func (s *Source) connect(ctx context.Context, url string) (*connection, error) {
 	c := &connection{cfg: &s.cfg, session: opened, calls: make(chan struct{}, maxCalls), began: time.Now()}
 	c.ctx, c.lose = context.WithCancelCause(ctx)
 	c.names.init()
+	c.layouts.reading, c.layouts.types = make(chan struct{}, 1), map[string]*layout{}
 	if err := c.prepare(); err != nil {
 		c.lose(err)
 		s.running.Go(opened.Close)

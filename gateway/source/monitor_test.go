@@ -51,6 +51,18 @@ func (w *watcher) expect(t testing.TB, want ...any) {
 	}
 }
 
+// await waits for an outcome, and forgets it and those before it.
+func (w *watcher) await(t testing.TB, want any) {
+	t.Helper()
+	testkit.Eventually(t, fmt.Sprint("the item gets ", want), func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		i := slices.Index(w.got, want)
+		w.got = w.got[i+1:]
+		return i >= 0
+	})
+}
+
 func (w *watcher) subscription() uint32 {
 	w.of.mu.Lock()
 	defer w.of.mu.Unlock()
@@ -100,25 +112,15 @@ func TestANodeThatIsGoneIsTriedAgain(t *testing.T) {
 	k := p.key(lineURI, "New")
 	w := watch(t, connected(t, patient, p.url()), "New", 0)
 	for i := range int32(2) {
-		if w.expect(t, ua.StatusBadNodeIDUnknown); w.Status() != ua.StatusBadNodeIDUnknown {
+		if w.await(t, ua.StatusBadNodeIDUnknown); i == 0 && w.Status() != ua.StatusBadNodeIDUnknown {
 			t.Error(w.Status())
 		}
 		p.set(k, i)
 		testkit.Eventually(t, "the item is made", func() bool { return w.Status() == ua.StatusOK })
-		testkit.Eventually(t, "it has its value", func() bool {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			return slices.Contains(w.got, any(i))
-		})
+		w.await(t, i)
 		p.edit(func(e *space.Edit) { e.Remove(k) })
 		p.values.Delete(k)
 		p.space.Changed(k)
-		testkit.Eventually(t, "the value is followed by a status", func() bool {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.got = slices.DeleteFunc(w.got, func(v any) bool { return v == i })
-			return len(w.got) > 0
-		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -132,7 +133,9 @@ func (f *feed) inOrder(sub *subscription, message *ua.NotificationMessage) error
 		return fmt.Errorf("message %d came where %d was due", number, sub.next)
 	}
 	for sub.next != number {
-		again, err := exchange[*ua.RepublishResponse](f.c.ctx, f.c, &ua.RepublishRequest{SubscriptionID: sub.id, RetransmitSequenceNumber: sub.next})
+		ctx, cancel := context.WithTimeout(f.c.ctx, f.c.cfg.Timeout) // All values wait for it.
+		again, err := exchange[*ua.RepublishResponse](ctx, f.c, &ua.RepublishRequest{SubscriptionID: sub.id, RetransmitSequenceNumber: sub.next})
+		cancel()
 		if err != nil {
 			return fmt.Errorf("message %d is lost: %w", sub.next, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/opcua/wire"
 )
 
 // translator changes the namespace indexes of one message. What comes from the source is ours, and
@@ -17,6 +19,7 @@ type translator struct {
 	c        *connection
 	table    *table
 	outgoing bool
+	depth    int   // within bodies of custom structures
 	err      error // the message can't be used
 }
 
@@ -114,8 +117,17 @@ func (t *translator) extensionObject(e *ua.ExtensionObject) *ua.ExtensionObject 
 		return nil
 	}
 	e = own(t, e)
-	t.walk(reflect.ValueOf(&e.Value).Elem())
-	e.TypeID = t.expandedNodeID(e.TypeID)
+	if t.outgoing {
+		e.TypeID = t.expandedNodeID(e.TypeID)
+	}
+	if raw, ok := e.Value.(wire.Raw); ok {
+		e.Value = t.body(e.TypeID, raw)
+	} else {
+		t.walk(reflect.ValueOf(&e.Value).Elem())
+	}
+	if !t.outgoing {
+		e.TypeID = t.expandedNodeID(e.TypeID)
+	}
 	return e
 }
 
@@ -129,10 +141,12 @@ func (t *translator) dataValue(v *ua.DataValue) *ua.DataValue {
 }
 
 // isPlain says whether a Variant can hold no index.
-func isPlain(v *ua.Variant) bool {
+func isPlain(v *ua.Variant) bool { return v == nil || !isIndexed(v.Type()) }
+
+func isIndexed(typ ua.TypeID) bool {
 	const indexed = 1<<ua.TypeIDNodeID | 1<<ua.TypeIDExpandedNodeID | 1<<ua.TypeIDQualifiedName |
 		1<<ua.TypeIDExtensionObject | 1<<ua.TypeIDDataValue | 1<<ua.TypeIDVariant
-	return v == nil || uint64(indexed)>>v.Type()&1 == 0
+	return uint64(indexed)>>typ&1 != 0
 }
 
 func (t *translator) variant(v *ua.Variant) *ua.Variant {

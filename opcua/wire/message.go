@@ -171,27 +171,35 @@ func Append(dst []byte, v any) ([]byte, error) {
 // pointer to. Bytes that are left over are an error. An error is an [*Error], unless
 // v cannot be decoded into.
 func Decode(b []byte, v any, lim Limits) error {
+	_, err := decodeInto(b, v, lim, true)
+	return err
+}
+
+// DecodePrefix is [Decode] for a value that others follow. It returns how many bytes it took.
+func DecodePrefix(b []byte, v any, lim Limits) (int, error) { return decodeInto(b, v, lim, false) }
+
+func decodeInto(b []byte, v any, lim Limits, whole bool) (int, error) {
 	rv := reflect.ValueOf(v)
 	if rv.Kind() != reflect.Pointer || rv.IsNil() {
-		return fmt.Errorf("wire: cannot decode into %T", v)
+		return 0, fmt.Errorf("wire: cannot decode into %T", v)
 	}
 	p, err := tryPlan(rv.Type())
 	if err != nil {
-		return err
+		return 0, err
 	}
 	d := newDecoder(b, lim)
 	defer d.release()
 	// The plan of a pointer replaces it, so what it made is copied.
 	made := reflect.New(rv.Type()).Elem()
 	p.dec(d, made)
-	if !d.failed && d.left() > 0 {
+	if whole && !d.failed && d.left() > 0 {
 		d.fail(ua.StatusBadDecodingError, "bytes left over")
 	}
 	if d.failed {
-		return d.err()
+		return 0, d.err()
 	}
 	rv.Elem().Set(made.Elem())
-	return nil
+	return d.off, nil
 }
 
 // tryPlan is planOf for types that callers choose.
