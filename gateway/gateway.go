@@ -21,6 +21,7 @@ import (
 
 	"quorate/gateway/source"
 	"quorate/opcua/session"
+	"quorate/opcua/space"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -36,12 +37,22 @@ type Config struct {
 	// Indexes returns the group's index for each namespace of a source, and adds those that it lacks.
 	Indexes func(ctx context.Context, set, source string, uris []string) ([]uint16, error)
 	Logger  *slog.Logger // nil means slog.Default
+
+	// Device returns a device of the group, nil if there is none. Changed returns a channel that is
+	// closed when it may have other answers. Without them no device is known.
+	Device  func(id string) *quoratev1.Device
+	Changed func() <-chan struct{}
 }
 
 // Gateway is the sources of one member.
 type Gateway struct {
 	cfg     Config
 	current atomic.Pointer[layout]
+
+	values *values
+	// recordValue, if New sets it, gets each monitored value as clients get it, in order, and nil when
+	// the node is monitored no more. It must not block, nor call values.
+	recordValue func(space.Key, *ua.DataValue)
 
 	applying sync.Mutex // held by Apply and Close
 	closed   bool
@@ -72,6 +83,7 @@ func New(cfg Config) *Gateway {
 	}
 	g := &Gateway{cfg: cfg, subscribers: map[*func()]struct{}{}}
 	g.current.Store(&layout{})
+	g.values = newValues(g)
 	return g
 }
 
@@ -90,6 +102,7 @@ func (g *Gateway) Close() {
 	g.applying.Lock()
 	defer g.applying.Unlock()
 	g.closed = true
+	g.values.close()
 	g.apply(nil, g.current.Load().table)
 }
 

@@ -13,6 +13,7 @@ func (p *parts) openGateway(m *Member, application *application) {
 	m.gateway = gateway.New(gateway.Config{
 		Member: p.settings.Member, Logger: p.logger,
 		Session: m.login.options, Indexes: m.sources.indexes,
+		Device: m.device, Changed: m.node.Changed,
 	})
 	p.undo = append(p.undo, func() error { m.gateway.Close(); return nil })
 }

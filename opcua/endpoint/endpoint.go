@@ -226,6 +226,7 @@ func New(cfg Config) (*Endpoint, error) {
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
 		Methods:         e.withPush(e.methods()),
+		Feed:            cfg.feed(),
 		Discovery:       e.discover,
 		Verify:          cfg.verify,
 		Conceal:         certstore.OnWire,
