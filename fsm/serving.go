@@ -29,8 +29,7 @@ var servingResource = resource{
 	create: func(s *State) { s.servings.byServer = tree.New[string, *quoratev1.Serving](strings.Compare) },
 	share:  func(from, to *State) { to.servings.byServer = from.servings.byServer.Snapshot() },
 	commands: []command{
-		// Another leader may have renewed the leases that were found to have run out.
-		ownCommand(rolloutVersion, (*application).assignServing).disownedBy(func(c *logv1.Command) { c.GetAssignServing().Lapsed = nil }),
+		ownCommand(rolloutVersion, (*application).assignServing).needing(assignVersion).disownedBy(disownAssign),
 		// No right has generation 0, so the command does nothing.
 		ownCommand(rolloutVersion, (*application).releaseServing).disownedBy(func(c *logv1.Command) { c.GetReleaseServing().Generation = 0 }),
 	},
@@ -77,6 +76,7 @@ func (a *application) assignServing(c *logv1.AssignServing) (*logv1.Outcome, *Re
 		Server: server.GetMember(), Set: set.GetId(), Generation: c.GetGeneration(), StandIn: c.GetStandIn(), Since: durationpb.New(a.clock.now),
 		WorksUnder: min(cmp.Or(c.GetWorksUnder(), c.GetGeneration()), c.GetGeneration()),
 	}
+	setTerms(right, own, set, c)
 	if again && own.GetSet() == right.GetSet() && own.GetStandIn() == right.GetStandIn() {
 		right.Since = own.GetSince()
 		a.servings.byServer.Set(right.GetServer(), right)
@@ -247,6 +247,9 @@ func (s *State) checkServing() error {
 			return fmt.Errorf("servers %s and %s both have the right of set %s", other, server, v.GetSet())
 		}
 		holders[v.GetSet()] = server
+		if err := checkTerms(v); err != nil {
+			return err
+		}
 		if since := v.GetSince().AsDuration(); since < 0 || since > s.clock.now || v.GetGeneration() == 0 || v.GetGeneration() > s.generationNumber() ||
 			v.GetWorksUnder() > v.GetGeneration() {
 			return fmt.Errorf("the right of server %s is of generation %d, under %d, since %d: it is from the future", server, v.GetGeneration(),

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/clock"
 	"quorate/fsm"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -13,18 +12,17 @@ import (
 )
 
 const (
-	// ServingLeaseTTL is for how long a serving lease lasts, counted by the server from before it asked.
-	ServingLeaseTTL = 5 * time.Second
-	// servingWait is how long a question waits at the leader until another server has let go of the right.
-	servingWait = time.Second
+	// ServingLeaseTTL is for how long a serving lease lasts, counted by the server from before it asked. A set's policy may make a healthy one shorter.
+	ServingLeaseTTL = fsm.MaxLeaseTime
+	// MaxFarewells bounds the farewells that one question may show.
+	MaxFarewells = fsm.MaxServers
+	// servingWaitShare is the part of its lease time for which a question waits at the leader until another server has let go of the right.
+	servingWaitShare = 5
 	// servingMoves bounds the commands that one question may cause: the state may change under each.
 	servingMoves = 3
 	// maxUnreachable bounds the servers that one question may call unreachable.
 	maxUnreachable = 512
 )
-
-// servingDrift is what the leader waits longer than the TTL, since its clock may be fast while a server's is slow.
-var servingDrift = clock.Longest(ServingLeaseTTL) - ServingLeaseTTL
 
 // RenewServing asks the leader for a serving lease for this member's server, on any member. The lease, if any, is counted from before the call, and
 // is good only if the call is the server's newest. Questions of one member must not overlap. Nothing is known after an error, and asking again is safe.
@@ -38,6 +36,11 @@ func (n *Node) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest
 		resp, err = n.renewHere(ctx, req, 0)
 		return err
 	}, func(ctx context.Context, leader peerv1.PeerServiceClient) (err error) {
+		if set, _, _ := n.Local().State.Server(n.ID()); fsm.IsGateway(set) {
+			var cancel context.CancelFunc
+			ctx, cancel = n.WhileLeaderStays(ctx)
+			defer cancel()
+		}
 		resp, err = leader.RenewServing(ctx, req)
 		return err
 	})
@@ -67,8 +70,8 @@ func (n *Node) renewHere(ctx context.Context, req *peerv1.RenewServingRequest, c
 	if t == nil {
 		return nil, &node.Error{Op: op, Kind: node.NotLeader}
 	}
-	if len(req.GetUnreachable()) > maxUnreachable {
-		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("unreachable: %d servers, more than %d", len(req.GetUnreachable()), maxUnreachable)}
+	if err := checkQuestion(req); err != nil {
+		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: err}
 	}
 	if _, ok := stateOf(t).Member(req.GetMember()); !ok {
 		return nil, &node.Error{Op: op, Kind: node.Invalid, Err: fmt.Errorf("member: %q isn't in the group", req.GetMember())}
@@ -80,7 +83,8 @@ func (n *Node) renewHere(ctx context.Context, req *peerv1.RenewServingRequest, c
 	if _, err := t.Confirm(ctx, op); err != nil {
 		return nil, err
 	}
-	wait, cancel := context.WithTimeout(ctx, servingWait)
+	set, _, _ := stateOf(t).Server(req.GetMember())
+	wait, cancel := context.WithTimeout(ctx, fsm.PoliciesOf(set).LeaseTime/servingWaitShare)
 	defer cancel()
 	// The asker's generation came from the log, so it is here by now.
 	for state, changed := t.State(); state.CurrentGeneration().GetNumber() < req.GetGeneration(); state, changed = t.State() {
@@ -114,6 +118,18 @@ func (n *Node) renewHere(ctx context.Context, req *peerv1.RenewServingRequest, c
 			return v.resp, nil
 		}
 	}
+}
+
+func checkQuestion(req *peerv1.RenewServingRequest) error {
+	switch hash := len(req.GetFarewellHash()); {
+	case len(req.GetUnreachable()) > maxUnreachable:
+		return fmt.Errorf("unreachable: %d servers, more than %d", len(req.GetUnreachable()), maxUnreachable)
+	case len(req.GetFarewells()) > MaxFarewells:
+		return fmt.Errorf("farewells: %d, more than %d", len(req.GetFarewells()), MaxFarewells)
+	case hash != 0 && hash != fsm.FarewellBytes:
+		return fmt.Errorf("farewell_hash: %d bytes, not %d", hash, fsm.FarewellBytes)
+	}
+	return nil
 }
 
 // until waits until a verdict may have become another one; false means that the question has waited for long enough.

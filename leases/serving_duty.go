@@ -87,7 +87,7 @@ func (b *servingLeases) clearAway(state *fsm.State, now time.Duration) *move {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, right := range state.AllServing() {
-		if _, _, ok := state.Server(right.GetServer()); ok || b.moves[right.GetServer()] != nil || b.left(right.GetServer(), now) > 0 {
+		if _, _, ok := state.Server(right.GetServer()); ok || b.moves[right.GetServer()] != nil || b.left(right, now) > 0 {
 			continue
 		}
 		m := &move{server: right.GetServer(), barred: []string{right.GetServer()}, done: make(chan struct{}), command: &logv1.Command{
@@ -108,5 +108,5 @@ func (b *servingLeases) prune(state *fsm.State, now time.Duration) {
 		return !ok
 	}
 	maps.DeleteFunc(b.said, func(member string, _ said) bool { return gone(member) })
-	maps.DeleteFunc(b.grants, func(member string, g granted) bool { return gone(member) && g.end+servingDrift <= now })
+	maps.DeleteFunc(b.grants, func(member string, g granted) bool { return gone(member) && max(g.end, g.former) <= now })
 }

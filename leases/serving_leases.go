@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"quorate/fsm"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -35,19 +37,22 @@ type servingLeases struct {
 	barred map[string]int
 	// moves are the commands under way that give a server the right.
 	moves map[string]*move
-	said  map[string]said
+	// tightening are the terms that commands under way give rights: no lease that they don't cover is granted until their fate is known.
+	tightening map[string]terms
+	said       map[string]said
 	// asking has the question of each member that waits here; a newer one ends it.
 	asking map[string]chan struct{}
 	// begun takes moves to whoever commits them.
 	begun chan *move
-	// news wakes the questions that wait when a server gave its lease up.
+	// news wakes the questions that wait when a server gave its lease up, yields, or shows a farewell.
 	news node.Signal
 }
 
 // granted is a server's newest healthy lease.
 type granted struct {
-	// end is after the lease has run out by the server's clock, but for servingDrift.
-	end time.Duration
+	// end is after the lease has run out by the server's clock, and former after all of other terms have.
+	end, former time.Duration
+	terms       terms
 	// conn is the connection over which it was asked for.
 	conn uint64
 	// given says that the server gave it up since.
@@ -61,6 +66,12 @@ type said struct {
 	since       time.Duration
 	wants, fit  bool
 	unreachable map[string]time.Duration
+	// generation is the one that it works under, and generationSince when it first said so.
+	generation      uint64
+	generationSince time.Duration
+	// process is the hash of its farewell, and ended are those of the farewells that it shows.
+	process string
+	ended   []string
 }
 
 // move is a command that moves the right.
@@ -90,7 +101,7 @@ type verdict struct {
 func newServingLeases(opened time.Duration) *servingLeases {
 	return &servingLeases{
 		opened: opened, grants: map[string]granted{}, barred: map[string]int{}, moves: map[string]*move{}, said: map[string]said{},
-		asking: map[string]chan struct{}{}, begun: make(chan *move),
+		asking: map[string]chan struct{}{}, begun: make(chan *move), tightening: map[string]terms{},
 	}
 }
 
@@ -115,6 +126,7 @@ func (b *servingLeases) enter(member string) (replaced <-chan struct{}, leave fu
 // hear notes what a question says.
 func (b *servingLeases) hear(ctx context.Context, req *peerv1.RenewServingRequest, conn uint64, now time.Duration) {
 	s := said{at: now, since: now, wants: req.GetWantsHealthy(), fit: req.GetFit(), unreachable: make(map[string]time.Duration, len(req.GetUnreachable()))}
+	s.generation, s.generationSince, s.process, s.ended = req.GetGeneration(), now, string(req.GetFarewellHash()), hashes(req.GetFarewells())
 	for _, u := range req.GetUnreachable() {
 		s.unreachable[u.GetServer()] = max(u.GetAge().AsDuration(), 0)
 	}
@@ -124,13 +136,20 @@ func (b *servingLeases) hear(ctx context.Context, req *peerv1.RenewServingReques
 		// It was given up, and a newer one may be here already.
 		return
 	}
-	if last, ok := b.said[req.GetMember()]; ok && now-last.at <= servingFresh {
+	last, ok := b.said[req.GetMember()]
+	if ok && now-last.at <= servingFresh {
 		s.since = last.since
+	}
+	if ok && last.generation == s.generation {
+		s.generationSince = last.generationSince
+	}
+	if last.wants != s.wants || last.generation != s.generation || !slices.Equal(last.ended, s.ended) {
+		b.news.Wake()
 	}
 	b.said[req.GetMember()] = s
 	// The word counts only if it was certainly given after the lease was: over the connection on which that was asked for, questions come in order,
 	// and one that was given up is known to be before the next one is read.
-	if g, ok := b.grants[req.GetMember()]; ok && !req.GetHoldsHealthy() && g.conn == conn {
+	if g, ok := b.grants[req.GetMember()]; ok && !req.GetHoldsHealthy() && g.conn == conn && !g.given {
 		g.given = true
 		b.grants[req.GetMember()] = g
 		b.news.Wake()
@@ -162,30 +181,72 @@ func (b *servingLeases) decide(m source, clock node.Clock, req *peerv1.RenewServ
 		resp.Reason = fmt.Sprintf("generation %d is current", generation)
 		return v
 	}
-	standIn := server.GetRole() != fsm.RolePrimary
-	if standIn {
-		if resp.Reason = b.mayStandIn(state, set, me, now); resp.Reason != "" {
-			resp.StepDown = req.GetHoldsHealthy()
+	a := ask{req: req, standIn: server.GetRole() != fsm.RolePrimary, terms: termsFor(set, req)}
+	if b.hasEnded(a.terms.process) {
+		resp.Reason = "the process has said farewell"
+		return v
+	}
+	// A Backup that doesn't stand by asks again soon enough.
+	a.waits = !a.standIn || req.GetStandsBy()
+	if a.standIn {
+		if resp.Reason, v.lapse = b.mayStandIn(state, set, me, now); resp.Reason != "" {
+			if resp.StepDown = req.GetHoldsHealthy(); a.waits {
+				v.changed, v.news = changed, b.news.Wait()
+			}
 			return v
 		}
 	}
-	if right, ok := state.Serving(me); ok && b.barred[me] == 0 &&
-		right.GetSet() == set.GetId() && right.GetStandIn() == standIn && right.GetGeneration() == generation {
-		b.grants[me] = granted{end: now + ServingLeaseTTL, conn: conn}
-		resp.Healthy, resp.StandIn = true, standIn
+	if right, ok := state.Serving(me); ok && right.GetSet() == set.GetId() && right.GetGeneration() == generation && b.renews(right, a) {
+		b.grant(me, a.terms, conn, now)
+		resp.Healthy, resp.StandIn = true, a.standIn
+		if a.terms.time != ServingLeaseTTL {
+			resp.LeaseTime = durationpb.New(a.terms.time)
+		}
+		if termsOf(right) != a.terms && b.moves[me] == nil && b.mayTighten(right, a.terms, now) {
+			v.begin = a.move(generation, nil)
+			v.begin.command.GetAssignServing().Tighten, b.tightening[me] = true, a.terms
+			b.begin(v.begin)
+		}
 		return v
 	}
-	b.claim(&v, state, changed, set, req, standIn, now)
+	b.claim(&v, state, changed, a, now)
 	return v
 }
 
+// ask is a question for a healthy lease.
+type ask struct {
+	req     *peerv1.RenewServingRequest
+	terms   terms
+	standIn bool
+	// waits says that it may be held until another server has let go.
+	waits bool
+}
+
+// move returns the move that gives the asker the right.
+func (a ask) move(generation uint64, lapsed []string) *move {
+	me := a.req.GetMember()
+	return &move{server: me, barred: lapsed, done: make(chan struct{}), command: &logv1.Command{Body: &logv1.Command_AssignServing{
+		AssignServing: &logv1.AssignServing{
+			Server: me, Generation: generation, StandIn: a.standIn, Lapsed: lapsed, WorksUnder: a.req.GetGeneration(), FarewellHash: []byte(a.terms.process),
+		},
+	}}}
+}
+
+// renews says whether a right of the current generation lets the asker have its lease, and will go on to.
+func (b *servingLeases) renews(right *quoratev1.Serving, a ask) bool {
+	if next, ok := b.tightening[right.GetServer()]; ok && !next.cover(a.terms) {
+		return false
+	}
+	return b.barred[right.GetServer()] == 0 && right.GetStandIn() == a.standIn && termsOf(right).cover(a.terms)
+}
+
 // claim has the right moved to a server if nobody else can be using it, and otherwise lets the question wait.
-func (b *servingLeases) claim(v *verdict, state *fsm.State, changed <-chan struct{}, set *quoratev1.RedundantSet, req *peerv1.RenewServingRequest, standIn bool, now time.Duration) {
-	me := req.GetMember()
+func (b *servingLeases) claim(v *verdict, state *fsm.State, changed <-chan struct{}, a ask, now time.Duration) {
+	me := a.req.GetMember()
 	var lapsed []string
 	for _, right := range state.ServingConflicts(me) {
 		other := right.GetServer()
-		if left := b.left(other, now); left > 0 {
+		if left := b.left(right, now); left > 0 {
 			v.resp.Reason = fmt.Sprintf("%s has the right to serve set %s", other, right.GetSet())
 			v.lapse = max(v.lapse, left)
 			continue
@@ -193,17 +254,14 @@ func (b *servingLeases) claim(v *verdict, state *fsm.State, changed <-chan struc
 		lapsed = append(lapsed, other)
 	}
 	switch {
-	case v.lapse > 0 && standIn:
-		// It asks again soon enough.
+	case v.lapse > 0 && !a.waits:
 		return
 	case v.lapse > 0:
 	case b.moves[me] != nil:
 		v.moving = b.moves[me]
 		v.resp.Reason = "the right is on its way"
 	default:
-		v.moving = &move{server: me, barred: lapsed, done: make(chan struct{}), command: &logv1.Command{Body: &logv1.Command_AssignServing{
-			AssignServing: &logv1.AssignServing{Server: me, Generation: v.resp.Generation, StandIn: standIn, Lapsed: lapsed, WorksUnder: req.GetGeneration()},
-		}}}
+		v.moving = a.move(v.resp.Generation, lapsed)
 		v.begin = v.moving
 		b.begin(v.begin)
 		v.resp.Reason = "the right is on its way"
@@ -230,61 +288,14 @@ func (b *servingLeases) ended(m *move, err error) {
 	if node.IsUnknown(err) {
 		return
 	}
+	if m.command.GetAssignServing().GetTighten() {
+		delete(b.tightening, m.server)
+	}
 	for _, other := range m.barred {
 		if b.barred[other]--; b.barred[other] == 0 {
 			delete(b.barred, other)
 		}
 	}
-}
-
-// left is how long it takes until a server certainly has no healthy lease, by its own clock; 0 or less if it has none.
-func (b *servingLeases) left(server string, now time.Duration) time.Duration {
-	g, ok := b.grants[server]
-	if ok && g.given {
-		return 0
-	}
-	return max(g.end, b.opened+ServingLeaseTTL) + servingDrift - now
-}
-
-// mayStandIn says why a Backup may not stand in; empty if it may.
-func (b *servingLeases) mayStandIn(state *fsm.State, set *quoratev1.RedundantSet, me string, now time.Duration) string {
-	primary := primaryOf(set)
-	if fsm.PoliciesOf(set).StandIn == 0 || primary == "" {
-		return "the set has no stand-in"
-	}
-	gone := b.unreachable(state, primary, 0, now)
-	if right, ok := state.Serving(me); ok && right.GetStandIn() && right.GetSet() == set.GetId() {
-		p := b.said[primary]
-		back := p.wants && now-p.at <= servingFresh && !gone
-		// It steps down only for what this leader granted it: then its word that it did is certain.
-		if g := b.grants[me]; back && g.end > 0 {
-			return primary + " is back"
-		}
-		return ""
-	}
-	if !gone {
-		return "most voters can reach " + primary
-	}
-	return ""
-}
-
-// unreachable says whether most voters have seen a server unreachable for at least that long.
-func (b *servingLeases) unreachable(state *fsm.State, server string, least, now time.Duration) bool {
-	voters, votes := 0, 0
-	for _, m := range state.Members() {
-		if !m.GetVoter() {
-			continue
-		}
-		voters++
-		s, ok := b.said[m.GetId()]
-		if !ok || now-s.at > servingFresh {
-			continue
-		}
-		if age, ok := s.unreachable[server]; ok && age+now-s.at >= least {
-			votes++
-		}
-	}
-	return votes > voters/2
 }
 
 // samePlace says whether a server has the set and the role of a generation still in the current one, and as a Backup may still be Healthy beside its Primary if it might

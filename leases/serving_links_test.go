@@ -62,7 +62,7 @@ func TestRenewServing(t *testing.T) {
 	if err != nil || r.GetHealthy() {
 		t.Errorf("%v, %v", r, err)
 	}
-	if took := time.Since(asked); took < servingWait {
+	if took := time.Since(asked); took < ServingLeaseTTL/servingWaitShare {
 		t.Errorf("answered after %v", took)
 	}
 	if r := <-first; r.GetHealthy() || !r.GetConfirmed() {

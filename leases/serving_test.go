@@ -8,12 +8,16 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/clock"
 	"quorate/fsm"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
+
+// servingDrift is what the leader waits longer than the TTL, since its clock may be fast while a server's is slow.
+var servingDrift = clock.Longest(ServingLeaseTTL) - ServingLeaseTTL
 
 // setClock is a clock that a test moves.
 type setClock struct{ at time.Duration }

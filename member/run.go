@@ -51,6 +51,7 @@ func (m *Member) Failed() <-chan error { return m.failures }
 // Stop stops the member in order, and waits for each step for as long as ctx lets it.
 func (m *Member) Stop(ctx context.Context) error {
 	m.stopping.Store(true)
+	m.manager.Load().Resign(ctx) // Before its clients lose their connections, another server is ready for them.
 	errs := []error{named("opcua", m.opcua.Shutdown(ctx))}
 	m.gateway.Close()
 	m.page.Close() // Its streams have no end by themselves.

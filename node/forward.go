@@ -26,6 +26,25 @@ func (n *Node) AskLeader(ctx context.Context, op string, here func(context.Conte
 	})
 }
 
+// WhileLeaderStays returns a context that ends when this member no longer takes the same one for the
+// leader as now: a leader that is paused or cut off ends no call by itself.
+func (n *Node) WhileLeaderStays(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	changed, leader := n.led.Wait(), n.Leader()
+	go func() {
+		defer cancel()
+		for n.Leader() == leader {
+			select {
+			case <-changed:
+				changed = n.led.Wait()
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
 // AnswerMember answers a call of the peer service (Config.Peers), unless its caller is no member of
 // the group. The error is the gRPC status from which AskLeader makes that of answer again.
 func (l *Leadership) AnswerMember(ctx context.Context, op string, answer func(Caller) error) error {

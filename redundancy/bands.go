@@ -2,6 +2,7 @@ package redundancy
 
 import (
 	"fmt"
+	"time"
 
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -74,6 +75,9 @@ type Policies struct {
 	Hold bool
 	// HotBackupsHealthy: a Backup that is Authoritative advertises Healthy.
 	HotBackupsHealthy bool
+	// Gateway: the set has sources or an address, so a Backup stands in as soon as the Primary yields.
+	Gateway   bool
+	leaseTime time.Duration
 	// custom are the levels that a policy changed; 0 where it did not.
 	custom [Recovering + 1]struct{ primary, backup byte }
 }
@@ -83,6 +87,7 @@ type Policies struct {
 func PoliciesOf(set *quoratev1.RedundantSet) Policies {
 	given := fsm.PoliciesOf(set)
 	p := Policies{StandIn: given.StandIn, Hold: given.Hold, HotBackupsHealthy: given.HotBackupsHealthy && set.GetMode() == "HOT"}
+	p.Gateway, p.leaseTime = fsm.IsGateway(set), given.LeaseTime
 	for b := range p.custom {
 		levels := given.Levels[Band(b).String()]
 		if v := levels.Primary; v < Healthy && table[b].primary < Healthy {

@@ -18,6 +18,7 @@
 package redundancy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -165,6 +166,7 @@ type Manager struct {
 	probes    *probes
 	recovery  *recovery
 	serving   serving
+	farewells *farewells
 	standings *standings
 	history   history
 	asking    struct{ answered, failed atomic.Uint64 } // questions for a serving lease
@@ -243,6 +245,7 @@ func New(cfg Config) (*Manager, error) {
 	}
 	m.probes = newProbes(cfg.Prober, settings, cfg.Now, cfg.Logger, m.wake)
 	m.recovery = newRecovery(settings.RecoverDwell)
+	m.farewells = newFarewells()
 	m.standings = newStandings()
 	m.history = newHistory()
 	m.advertised = m.Level()
@@ -300,9 +303,11 @@ func (m *Manager) step(ctx context.Context) {
 	m.notify()
 	// Only now may the group hear of it. notify has told of this judgement, or of a newer one.
 	sound := !m.group.Diverged()
+	_, bids := m.farewells.others()
 	m.standings.set(standing{
 		generation: j.inputs.Generation, epoch: j.epoch, ready: m.initialised.Load() && sound, placed: j.inputs.Set != "",
 		primary: j.inputs.Role == Primary, wants: j.wants && sound, fit: j.fit && sound,
+		gateway: j.inputs.Policies.Gateway, resigned: j.inputs.Fault == Stopping, leaseTime: cmp.Or(j.inputs.Policies.leaseTime, ServingLeaseTTL), news: bids,
 	})
 }
 
@@ -355,6 +360,9 @@ func (m *Manager) current() *judgement {
 func (m *Manager) inputsVersion() uint64 {
 	v := m.probes.version.Load() + m.recovery.version.Load() + m.serving.version.Load()
 	if m.initialised.Load() {
+		v++
+	}
+	if m.farewells.resigned.Load() {
 		v++
 	}
 	return v
@@ -429,6 +437,9 @@ func (m *Manager) inputs(state *fsm.State, last *judgement) Inputs {
 	in.Generation = generation.GetNumber()
 	if !m.initialised.Load() {
 		in.Fault = NotInitialised
+	}
+	if m.farewells.resigned.Load() {
+		in.Fault = Stopping
 	}
 	set, server, ok := state.Server(m.member)
 	if !ok {

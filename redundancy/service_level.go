@@ -21,6 +21,8 @@ const (
 	Unanswered
 	// Stale: the level's own watchdog found no fresh computation for WatchdogLimit.
 	Stale
+	// Stopping: the server has resigned.
+	Stopping
 	faultCount
 )
 
@@ -28,6 +30,7 @@ var faultReasons = [faultCount]string{
 	NotInitialised: "not initialised: the state of the group is not known yet",
 	Unanswered:     "not initialised: the group's first word on this server is awaited",
 	Diverged:       "diverged: this member's state differs from the group's",
+	Stopping:       "stopping: the member was told to",
 	Stale:          "watchdog: no fresh computation of the level for " + WatchdogLimit.String(),
 }
 
@@ -130,7 +133,11 @@ func Evaluate(in Inputs) Level {
 	l.Value = in.Policies.Value(l.Band, in.Role)
 	if in.standsIn() && l.Band <= Isolated {
 		l.Value = in.Policies.StandIn
-		l.Reasons = append(l.Reasons, "stand-in: the group confirms that the Primary is gone")
+		reason := "stand-in: the group confirms that the Primary is gone"
+		if in.Policies.Gateway {
+			reason += ", or has yielded"
+		}
+		l.Reasons = append(l.Reasons, reason)
 	}
 	if len(in.Unreachable) > 0 && len(in.Unreachable) < len(in.Peers) {
 		// It moves no level while another peer answers, but whoever looks for the cause of the next step wants to know.

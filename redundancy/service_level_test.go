@@ -47,7 +47,7 @@ var leaseNames = [leaseCount]string{NoLease: "none", Confirmed: "confirmed", Gra
 // everyInput calls fn with every combination of inputs. row names those that a row of the golden table has, class is the worst of what wins over
 // everything else, and column is which of the rest are set.
 func everyInput(fn func(row, class string, column int, in Inputs)) {
-	faults := [faultCount]string{NotInitialised: "fault", Unanswered: "fault", Diverged: "fault", Stale: "fault"}
+	faults := [faultCount]string{NotInitialised: "fault", Unanswered: "fault", Diverged: "fault", Stale: "fault", Stopping: "fault"}
 	for _, role := range []string{"", Primary, Backup} {
 		for _, policies := range policyCases {
 			for lease, leaseName := range leaseNames {
@@ -104,7 +104,7 @@ func TestEveryCombinationHasTheLevelOfTheGoldenTable(t *testing.T) {
 		}
 		into[int(Evaluate(in).Value)] = true
 	})
-	if want := 3 * 6 * 4 * 4 * 5 * 16; n != want {
+	if want := 3 * 6 * 4 * 4 * 6 * 16; n != want {
 		t.Fatalf("%d combinations, want %d", n, want)
 	}
 	values := func(set map[int]bool) string {

@@ -1,8 +1,7 @@
 package redundancy
 
 import (
-	"context"
-	"strings"
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,15 +11,10 @@ import (
 )
 
 const (
-	// ServingLeaseTTL is for how long a serving lease lets a server do what it was granted for, counted from before it asked. An election is
+	// ServingLeaseTTL is for how long at most a serving lease lets a server do what it was granted for, counted from before it asked. An election is
 	// shorter, so it alone moves no level.
 	ServingLeaseTTL = leases.ServingLeaseTTL
 
-	// servingInterval is between two questions for a serving lease while nothing happens.
-	servingInterval = time.Second
-	// servingTimeout bounds one question, so that there is time for three within the TTL. The leader holds the question of a new Primary for about
-	// a second while the former one steps down.
-	servingTimeout = 1500 * time.Millisecond
 	// maxDeniedBytes bounds what is kept of the leader's word on why it did not give a Healthy lease.
 	maxDeniedBytes = 256
 )
@@ -106,7 +100,7 @@ func (s *serving) answer(epoch uint64, asked time.Duration, r *peerv1.RenewServi
 	if epoch != s.epoch {
 		return
 	}
-	until := asked + ServingLeaseTTL
+	until := asked + cmp.Or(r.GetLeaseTime().AsDuration(), ServingLeaseTTL)
 	l := &s.lease
 	switch {
 	case r.GetConfirmed() && r.GetHealthy():
@@ -154,6 +148,10 @@ type standing struct {
 	primary    bool
 	wants      bool // it would advertise a Healthy level if it had the right
 	fit        bool // its band is Authoritative or Isolated, but for the right
+	gateway    bool // its set has sources or an address
+	resigned   bool // it will never want the right again
+	leaseTime  time.Duration
+	news       uint64 // moves when there is something else that the leader should know at once
 }
 
 // standings is the last standing, and lets others wait for the next.
@@ -180,80 +178,4 @@ func (s *standings) get() (standing, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last, s.next
-}
-
-// renew asks for a serving lease each servingInterval, and at once when something stands that the leader should know.
-func (m *Manager) renew(ctx context.Context) {
-	alarm := time.NewTimer(0)
-	defer alarm.Stop()
-	for {
-		st, next := m.standings.get()
-		again := servingInterval
-		if st.ready && st.generation != 0 && (st.placed || m.probes.watches()) {
-			again = m.ask(ctx, st)
-		}
-		alarm.Reset(again)
-		select {
-		case <-ctx.Done():
-			return
-		case <-next:
-		case <-alarm.C:
-		}
-	}
-}
-
-// ask asks once, and returns after what time to ask again if nothing happens before.
-func (m *Manager) ask(ctx context.Context, st standing) (again time.Duration) {
-	asked := m.elapsed() // The lease counts from before it is asked for.
-	holds, ok := m.serving.prepare(&st, asked)
-	if !ok {
-		m.wake() // What was given back is judged and told, and then asked again.
-		return servingInterval
-	}
-	asking, cancel := context.WithTimeout(ctx, servingTimeout)
-	var watching sync.WaitGroup
-	watching.Go(func() { m.cancelWhenOutdated(asking, cancel, st) })
-	defer watching.Wait()
-	defer cancel()
-	response, err := m.group.RenewServing(asking, &peerv1.RenewServingRequest{
-		Member: m.member, Generation: st.generation, WantsHealthy: st.wants, HoldsHealthy: holds,
-		Level: uint32(m.Level().Value), Fit: st.fit, Unreachable: m.probes.votes(m.now()),
-	})
-	if err != nil {
-		m.asking.failed.Add(1)
-		m.log.Debug("no serving lease", "generation", st.generation, "error", err)
-		if !st.placed {
-			return servingInterval
-		}
-		return retryInterval
-	}
-	m.asking.answered.Add(1)
-	m.serving.answer(st.epoch, asked, response)
-	m.wake()
-	if st.primary && st.wants && response.GetConfirmed() && !response.GetHealthy() && !response.GetStepDown() {
-		return retryInterval // Its right may come at any moment, and the leader holds the question until then.
-	}
-	return servingInterval
-}
-
-// cancelWhenOutdated ends a question whose answer would not count any more, or that asks for another thing than the server wants by now: the leader may
-// hold it for a while.
-func (m *Manager) cancelWhenOutdated(ctx context.Context, cancel context.CancelFunc, asked standing) {
-	for {
-		st, next := m.standings.get()
-		if st.epoch != asked.epoch || st.wants != asked.wants {
-			cancel()
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-next:
-		}
-	}
-}
-
-// bounded cuts a text of somebody else to a length in bytes, as valid UTF-8.
-func bounded(text string, limit int) string {
-	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }

@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Serving is the right of one server of a set to advertise Healthy levels. It is used only under a serving lease of 5 s, which the leader
+// Serving is the right of one server of a set to advertise Healthy levels. It is used only under a serving lease of at most 5 s, which the leader
 // renews and nobody stores; this record says whom the leader may grant one.
 type Serving struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -37,7 +37,11 @@ type Serving struct {
 	Since   *durationpb.Duration `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	// The generation under which the server said that it works when it asked last: until it has heard of a later one, clients see it in the set as
 	// that one has it.
-	WorksUnder    uint64 `protobuf:"varint,6,opt,name=works_under,json=worksUnder,proto3" json:"works_under,omitempty"`
+	WorksUnder uint64 `protobuf:"varint,6,opt,name=works_under,json=worksUnder,proto3" json:"works_under,omitempty"`
+	// The longest that a lease under this right lasts. Absent means 5 s.
+	LeaseTime *durationpb.Duration `protobuf:"bytes,7,opt,name=lease_time,json=leaseTime,proto3" json:"lease_time,omitempty"`
+	// The SHA-256 of the farewell of the one process that has leases under this right; empty if that is not known.
+	FarewellHash  []byte `protobuf:"bytes,8,opt,name=farewell_hash,json=farewellHash,proto3" json:"farewell_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +116,20 @@ func (x *Serving) GetWorksUnder() uint64 {
 		return x.WorksUnder
 	}
 	return 0
+}
+
+func (x *Serving) GetLeaseTime() *durationpb.Duration {
+	if x != nil {
+		return x.LeaseTime
+	}
+	return nil
+}
+
+func (x *Serving) GetFarewellHash() []byte {
+	if x != nil {
+		return x.FarewellHash
+	}
+	return nil
 }
 
 // LevelChange is one change of a server's level, as the server recorded it.
@@ -548,7 +566,7 @@ var File_quorate_v1_serving_proto protoreflect.FileDescriptor
 const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\n" +
 	"\x18quorate/v1/serving.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xc0\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\x9f\x02\n" +
 	"\aServing\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\tR\x03set\x12\x1e\n" +
@@ -558,7 +576,10 @@ const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\bstand_in\x18\x04 \x01(\bR\astandIn\x12/\n" +
 	"\x05since\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05since\x12\x1f\n" +
 	"\vworks_under\x18\x06 \x01(\x04R\n" +
-	"worksUnder\"\x8b\x02\n" +
+	"worksUnder\x128\n" +
+	"\n" +
+	"lease_time\x18\a \x01(\v2\x19.google.protobuf.DurationR\tleaseTime\x12#\n" +
+	"\rfarewell_hash\x18\b \x01(\fR\ffarewellHash\"\x8b\x02\n" +
 	"\vLevelChange\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x16\n" +
@@ -624,26 +645,27 @@ var file_quorate_v1_serving_proto_goTypes = []any{
 }
 var file_quorate_v1_serving_proto_depIdxs = []int32{
 	8,  // 0: quorate.v1.Serving.since:type_name -> google.protobuf.Duration
-	9,  // 1: quorate.v1.LevelChange.at:type_name -> google.protobuf.Timestamp
-	10, // 2: quorate.v1.ListServingRequest.read:type_name -> quorate.v1.ReadOptions
-	11, // 3: quorate.v1.ListServingResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 4: quorate.v1.ListServingResponse.serving:type_name -> quorate.v1.Serving
-	11, // 5: quorate.v1.GetRightResponse.header:type_name -> quorate.v1.ResponseHeader
-	8,  // 6: quorate.v1.GetRightResponse.held_for:type_name -> google.protobuf.Duration
-	10, // 7: quorate.v1.ListLevelChangesRequest.read:type_name -> quorate.v1.ReadOptions
-	11, // 8: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
-	1,  // 9: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
-	2,  // 10: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
-	4,  // 11: quorate.v1.ServingService.GetRight:input_type -> quorate.v1.GetRightRequest
-	6,  // 12: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
-	3,  // 13: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
-	5,  // 14: quorate.v1.ServingService.GetRight:output_type -> quorate.v1.GetRightResponse
-	7,  // 15: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
-	13, // [13:16] is the sub-list for method output_type
-	10, // [10:13] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 1: quorate.v1.Serving.lease_time:type_name -> google.protobuf.Duration
+	9,  // 2: quorate.v1.LevelChange.at:type_name -> google.protobuf.Timestamp
+	10, // 3: quorate.v1.ListServingRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 4: quorate.v1.ListServingResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 5: quorate.v1.ListServingResponse.serving:type_name -> quorate.v1.Serving
+	11, // 6: quorate.v1.GetRightResponse.header:type_name -> quorate.v1.ResponseHeader
+	8,  // 7: quorate.v1.GetRightResponse.held_for:type_name -> google.protobuf.Duration
+	10, // 8: quorate.v1.ListLevelChangesRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 9: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
+	1,  // 10: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
+	2,  // 11: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
+	4,  // 12: quorate.v1.ServingService.GetRight:input_type -> quorate.v1.GetRightRequest
+	6,  // 13: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
+	3,  // 14: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
+	5,  // 15: quorate.v1.ServingService.GetRight:output_type -> quorate.v1.GetRightResponse
+	7,  // 16: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
+	14, // [14:17] is the sub-list for method output_type
+	11, // [11:14] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_serving_proto_init() }

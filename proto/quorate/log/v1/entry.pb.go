@@ -1853,7 +1853,11 @@ type AssignServing struct {
 	Lapsed []string `protobuf:"bytes,4,rep,name=lapsed,proto3" json:"lapsed,omitempty"`
 	// The generation under which the server said that it works: an older one where it has the right already and has not heard of the current one yet.
 	// 0 is the generation above.
-	WorksUnder    uint64 `protobuf:"varint,5,opt,name=works_under,json=worksUnder,proto3" json:"works_under,omitempty"`
+	WorksUnder uint64 `protobuf:"varint,5,opt,name=works_under,json=worksUnder,proto3" json:"works_under,omitempty"`
+	// Of the process that asks, in a set with sources or an address.
+	FarewellHash []byte `protobuf:"bytes,6,opt,name=farewell_hash,json=farewellHash,proto3" json:"farewell_hash,omitempty"`
+	// Every lease that the server may be using is that process's, and no longer than the set's lease time.
+	Tighten       bool `protobuf:"varint,7,opt,name=tighten,proto3" json:"tighten,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1921,6 +1925,20 @@ func (x *AssignServing) GetWorksUnder() uint64 {
 		return x.WorksUnder
 	}
 	return 0
+}
+
+func (x *AssignServing) GetFarewellHash() []byte {
+	if x != nil {
+		return x.FarewellHash
+	}
+	return nil
+}
+
+func (x *AssignServing) GetTighten() bool {
+	if x != nil {
+		return x.Tighten
+	}
+	return false
 }
 
 // ReleaseServing takes the right back: the server said that it no longer uses it, or its lease has run out.
@@ -3292,7 +3310,7 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\fhttp_address\x18\x03 \x01(\tR\vhttpAddress\x12\x1b\n" +
 	"\topcua_url\x18\x04 \x01(\tR\bopcuaUrl\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12'\n" +
-	"\x0fcommand_version\x18\x06 \x01(\rR\x0ecommandVersion\"\x9b\x01\n" +
+	"\x0fcommand_version\x18\x06 \x01(\rR\x0ecommandVersion\"\xda\x01\n" +
 	"\rAssignServing\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x1e\n" +
 	"\n" +
@@ -3301,7 +3319,9 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\bstand_in\x18\x03 \x01(\bR\astandIn\x12\x16\n" +
 	"\x06lapsed\x18\x04 \x03(\tR\x06lapsed\x12\x1f\n" +
 	"\vworks_under\x18\x05 \x01(\x04R\n" +
-	"worksUnder\"H\n" +
+	"worksUnder\x12#\n" +
+	"\rfarewell_hash\x18\x06 \x01(\fR\ffarewellHash\x12\x18\n" +
+	"\atighten\x18\a \x01(\bR\atighten\"H\n" +
 	"\x0eReleaseServing\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x1e\n" +
 	"\n" +

@@ -924,7 +924,13 @@ type RenewServingRequest struct {
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
 	Fit   bool   `protobuf:"varint,6,opt,name=fit,proto3" json:"fit,omitempty"`
 	// The Primaries of sets that its probes cannot reach.
-	Unreachable   []*UnreachableServer `protobuf:"bytes,7,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Unreachable []*UnreachableServer `protobuf:"bytes,7,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// The SHA-256 of the farewell of the process that asks.
+	FarewellHash []byte `protobuf:"bytes,8,opt,name=farewell_hash,json=farewellHash,proto3" json:"farewell_hash,omitempty"`
+	// Farewells of processes that will never use a lease again: its own, when it stops.
+	Farewells [][]byte `protobuf:"bytes,9,rep,name=farewells,proto3" json:"farewells,omitempty"`
+	// A Backup is confirmed for a while yet: the leader may hold the question until it can stand in.
+	StandsBy      bool `protobuf:"varint,10,opt,name=stands_by,json=standsBy,proto3" json:"stands_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1008,6 +1014,27 @@ func (x *RenewServingRequest) GetUnreachable() []*UnreachableServer {
 	return nil
 }
 
+func (x *RenewServingRequest) GetFarewellHash() []byte {
+	if x != nil {
+		return x.FarewellHash
+	}
+	return nil
+}
+
+func (x *RenewServingRequest) GetFarewells() [][]byte {
+	if x != nil {
+		return x.Farewells
+	}
+	return nil
+}
+
+func (x *RenewServingRequest) GetStandsBy() bool {
+	if x != nil {
+		return x.StandsBy
+	}
+	return false
+}
+
 type UnreachableServer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Server string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -1074,7 +1101,9 @@ type RenewServingResponse struct {
 	// It has to step down: the server for which it stands in is back, or the role is another's. It must ask again at once, no longer holding.
 	StepDown bool `protobuf:"varint,5,opt,name=step_down,json=stepDown,proto3" json:"step_down,omitempty"`
 	// Why healthy was not granted, for people.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The TTL of a healthy lease. Absent means 5 s.
+	LeaseTime     *durationpb.Duration `protobuf:"bytes,7,opt,name=lease_time,json=leaseTime,proto3" json:"lease_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1149,6 +1178,13 @@ func (x *RenewServingResponse) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *RenewServingResponse) GetLeaseTime() *durationpb.Duration {
+	if x != nil {
+		return x.LeaseTime
+	}
+	return nil
 }
 
 type RenewGateRequest struct {
@@ -1405,7 +1441,7 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\"2\n" +
 	"\x18ChangeMembershipResponse\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x85\x02\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xe5\x02\n" +
 	"\x13RenewServingRequest\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x1e\n" +
 	"\n" +
@@ -1415,10 +1451,14 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\rholds_healthy\x18\x04 \x01(\bR\fholdsHealthy\x12\x14\n" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x10\n" +
 	"\x03fit\x18\x06 \x01(\bR\x03fit\x12D\n" +
-	"\vunreachable\x18\a \x03(\v2\".quorate.peer.v1.UnreachableServerR\vunreachable\"X\n" +
+	"\vunreachable\x18\a \x03(\v2\".quorate.peer.v1.UnreachableServerR\vunreachable\x12#\n" +
+	"\rfarewell_hash\x18\b \x01(\fR\ffarewellHash\x12\x1c\n" +
+	"\tfarewells\x18\t \x03(\fR\tfarewells\x12\x1b\n" +
+	"\tstands_by\x18\n" +
+	" \x01(\bR\bstandsBy\"X\n" +
 	"\x11UnreachableServer\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12+\n" +
-	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xbe\x01\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xf8\x01\n" +
 	"\x14RenewServingResponse\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -1427,7 +1467,9 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\ahealthy\x18\x03 \x01(\bR\ahealthy\x12\x19\n" +
 	"\bstand_in\x18\x04 \x01(\bR\astandIn\x12\x1b\n" +
 	"\tstep_down\x18\x05 \x01(\bR\bstepDown\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"J\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x128\n" +
+	"\n" +
+	"lease_time\x18\a \x01(\v2\x19.google.protobuf.DurationR\tleaseTime\"J\n" +
 	"\x10RenewGateRequest\x126\n" +
 	"\arequest\x18\x01 \x01(\v2\x1c.quorate.v1.RenewGateRequestR\arequest\"\x81\x01\n" +
 	"\x11RenewGateResponse\x129\n" +
@@ -1515,34 +1557,35 @@ var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
 	14, // 11: quorate.peer.v1.ChangeMembershipRequest.replace:type_name -> quorate.peer.v1.Learner
 	17, // 12: quorate.peer.v1.RenewServingRequest.unreachable:type_name -> quorate.peer.v1.UnreachableServer
 	30, // 13: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
-	31, // 14: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
-	32, // 15: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
-	33, // 16: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
-	1,  // 17: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
-	3,  // 18: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
-	5,  // 19: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
-	7,  // 20: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
-	9,  // 21: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
-	11, // 22: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
-	13, // 23: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
-	16, // 24: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
-	19, // 25: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
-	21, // 26: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
-	2,  // 27: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
-	4,  // 28: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
-	6,  // 29: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
-	8,  // 30: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
-	10, // 31: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
-	12, // 32: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
-	15, // 33: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
-	18, // 34: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
-	20, // 35: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
-	22, // 36: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
-	27, // [27:37] is the sub-list for method output_type
-	17, // [17:27] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	30, // 14: quorate.peer.v1.RenewServingResponse.lease_time:type_name -> google.protobuf.Duration
+	31, // 15: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
+	32, // 16: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
+	33, // 17: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
+	1,  // 18: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
+	3,  // 19: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
+	5,  // 20: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
+	7,  // 21: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
+	9,  // 22: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
+	11, // 23: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
+	13, // 24: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
+	16, // 25: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
+	19, // 26: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
+	21, // 27: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
+	2,  // 28: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
+	4,  // 29: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
+	6,  // 30: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
+	8,  // 31: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
+	10, // 32: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
+	12, // 33: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
+	15, // 34: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
+	18, // 35: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
+	20, // 36: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
+	22, // 37: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_quorate_peer_v1_peer_proto_init() }
