@@ -123,6 +123,7 @@ var bandTable = []bandRow{
 	{"Mid-apply", "200", "50", "the server holds an open apply lease"},
 	{"Unconfirmed", "190", "70", "the group cannot confirm its role"},
 	{"Recovering", "180", "30", "back from a fault"},
+	{"NoSource", "20", "10", "it has lost a source that another server of the set has"},
 	{"InvalidTopology", "2", "2", "servers contradict each other, or the topology"},
 	{"NoData", "1", "1", "not initialised, or faulted"},
 	{"Maintenance", "0", "0", "an operator declared it"},

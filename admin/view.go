@@ -170,7 +170,7 @@ func newLevel(value uint32, band, role string) level {
 		if l.Tone = toneGood; value < healthy {
 			l.Tone = toneStandby
 		}
-	case "InvalidTopology", "NoData":
+	case "NoSource", "InvalidTopology", "NoData":
 		l.Tone = toneBad
 	case "Maintenance":
 		l.Tone = toneOff

@@ -126,6 +126,8 @@ func checkQuestion(req *peerv1.RenewServingRequest) error {
 		return fmt.Errorf("unreachable: %d servers, more than %d", len(req.GetUnreachable()), maxUnreachable)
 	case len(req.GetFarewells()) > MaxFarewells:
 		return fmt.Errorf("farewells: %d, more than %d", len(req.GetFarewells()), MaxFarewells)
+	case len(req.GetSources()) > fsm.MaxSources:
+		return fmt.Errorf("sources: %d, more than %d", len(req.GetSources()), fsm.MaxSources)
 	case hash != 0 && hash != fsm.FarewellBytes:
 		return fmt.Errorf("farewell_hash: %d bytes, not %d", hash, fsm.FarewellBytes)
 	}

@@ -3,6 +3,7 @@ package leases
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -44,7 +45,7 @@ type servingLeases struct {
 	asking map[string]chan struct{}
 	// begun takes moves to whoever commits them.
 	begun chan *move
-	// news wakes the questions that wait when a server gave its lease up, yields, or shows a farewell.
+	// news wakes the questions that wait when a server gave its lease up, yields, shows a farewell or has lost a source.
 	news node.Signal
 }
 
@@ -72,6 +73,9 @@ type said struct {
 	// process is the hash of its farewell, and ended are those of the farewells that it shows.
 	process string
 	ended   []string
+	// sources is what it reaches, and lowered that it lacks some.
+	sources map[string]reach
+	lowered bool
 }
 
 // move is a command that moves the right.
@@ -127,6 +131,7 @@ func (b *servingLeases) enter(member string) (replaced <-chan struct{}, leave fu
 func (b *servingLeases) hear(ctx context.Context, req *peerv1.RenewServingRequest, conn uint64, now time.Duration) {
 	s := said{at: now, since: now, wants: req.GetWantsHealthy(), fit: req.GetFit(), unreachable: make(map[string]time.Duration, len(req.GetUnreachable()))}
 	s.generation, s.generationSince, s.process, s.ended = req.GetGeneration(), now, string(req.GetFarewellHash()), hashes(req.GetFarewells())
+	s.sources, s.lowered = reachOf(req, now), req.GetLowered()
 	for _, u := range req.GetUnreachable() {
 		s.unreachable[u.GetServer()] = max(u.GetAge().AsDuration(), 0)
 	}
@@ -143,7 +148,8 @@ func (b *servingLeases) hear(ctx context.Context, req *peerv1.RenewServingReques
 	if ok && last.generation == s.generation {
 		s.generationSince = last.generationSince
 	}
-	if last.wants != s.wants || last.generation != s.generation || !slices.Equal(last.ended, s.ended) {
+	if last.wants != s.wants || last.generation != s.generation || !slices.Equal(last.ended, s.ended) ||
+		!maps.EqualFunc(last.sources, s.sources, func(a, b reach) bool { return a.reached == b.reached }) {
 		b.news.Wake()
 	}
 	b.said[req.GetMember()] = s
@@ -173,6 +179,7 @@ func (b *servingLeases) decide(m source, clock node.Clock, req *peerv1.RenewServ
 	}
 	resp.Confirmed = true
 	set, server, ok := state.Server(me)
+	b.compare(resp, set, me, now)
 	if !ok || !req.GetWantsHealthy() {
 		return v
 	}
@@ -186,8 +193,8 @@ func (b *servingLeases) decide(m source, clock node.Clock, req *peerv1.RenewServ
 		resp.Reason = "the process has said farewell"
 		return v
 	}
-	// A Backup that doesn't stand by asks again soon enough.
-	a.waits = !a.standIn || req.GetStandsBy()
+	// A Backup that doesn't stand by asks again soon enough, and news of sources must not wait.
+	a.waits = !a.standIn || req.GetStandsBy() && len(resp.Doubted)+len(resp.Lacks) == 0
 	if a.standIn {
 		if resp.Reason, v.lapse = b.mayStandIn(state, set, me, now); resp.Reason != "" {
 			if resp.StepDown = req.GetHoldsHealthy(); a.waits {

@@ -191,7 +191,7 @@ func (p *parts) newManager(m *Member, credentials *pki.Credentials, application 
 	return redundancy.New(redundancy.Config{
 		Member: s.Member, Group: m.node, ApplicationURI: s.OPCUA.ApplicationURI, EndpointURL: s.OPCUA.EndpointURL, Logger: p.logger, Metrics: m.metrics,
 		Prober:  redundancy.NewProber(redundancy.ProberConfig{Certificate: application.certificate, TLS: health}),
-		Applier: applier,
+		Applier: applier, Sources: m.gateway,
 		Settings: redundancy.Settings{
 			ProbeInterval: s.Redundancy.ProbeInterval, ProbeTimeout: s.Redundancy.ProbeTimeout,
 			FailedSamples: s.Redundancy.FailedSamples, GoodSamples: s.Redundancy.GoodSamples,

@@ -61,6 +61,7 @@ func (m *Manager) ask(ctx context.Context, st standing) (again time.Duration) {
 		return st.pause(st.placed, m.elapsed()-asked)
 	}
 	m.asking.answered.Add(1)
+	m.reach.hear(response)
 	m.serving.answer(st.epoch, asked, response)
 	m.wake()
 	// A Primary's right may come at any moment, and the leader holds the question until then.
@@ -76,6 +77,7 @@ func (m *Manager) question(st standing, holds bool, now time.Duration) *peerv1.R
 	if !st.gateway {
 		return req
 	}
+	m.reach.tell(req, now)
 	req.StandsBy = !holds && m.serving.left(now) > servingTimeout
 	if req.Farewells, _ = m.farewells.others(); st.resigned {
 		req.Farewells = append(req.Farewells, m.farewells.secret)

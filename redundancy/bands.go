@@ -24,6 +24,7 @@ const (
 	MidApply
 	Unconfirmed
 	Recovering
+	NoSource
 	InvalidTopology
 	NoData
 	Maintenance
@@ -40,6 +41,7 @@ var table = [bandCount]struct {
 	MidApply:        {fsm.BandMidApply, 200, 50},
 	Unconfirmed:     {fsm.BandUnconfirmed, 190, 70},
 	Recovering:      {fsm.BandRecovering, 180, 30},
+	NoSource:        {"NoSource", 20, 10},
 	InvalidTopology: {"InvalidTopology", 2, 2},
 	NoData:          {"NoData", 1, 1},
 	Maintenance:     {"Maintenance", 0, 0},
@@ -103,6 +105,10 @@ func PoliciesOf(set *quoratev1.RedundantSet) Policies {
 // Value returns the ServiceLevel of a band for a role under the policies, when nobody stands in.
 func (p Policies) Value(b Band, role string) byte {
 	standard := b.Value(role)
+	if b == NoSource {
+		// It stays below a table that a policy has lowered, and above InvalidTopology.
+		return max(min(standard, p.Value(Recovering, Backup)-1), InvalidTopology.Value(role)+1)
+	}
 	if b > Recovering {
 		return standard
 	}

@@ -74,7 +74,9 @@ type Config struct {
 	// EndpointURL is where this member's own OPC UA endpoint listens: the self-test node is read through it.
 	EndpointURL string
 	// Applier puts a generation into effect that this server has to apply. Nil means that there is nothing to do but to say so.
-	Applier  Applier
+	Applier Applier
+	// Sources are those of this server. Nil means that it has none.
+	Sources  Sources
 	Settings Settings
 	// Now is the clock that judges. Its readings must carry a monotonic part where they decide. Nil means the machine's, by which the serving lease and the
 	// watchdog count suspensions too.
@@ -167,6 +169,7 @@ type Manager struct {
 	recovery  *recovery
 	serving   serving
 	farewells *farewells
+	reach     *reach
 	standings *standings
 	history   history
 	asking    struct{ answered, failed atomic.Uint64 } // questions for a serving lease
@@ -245,7 +248,7 @@ func New(cfg Config) (*Manager, error) {
 	}
 	m.probes = newProbes(cfg.Prober, settings, cfg.Now, cfg.Logger, m.wake)
 	m.recovery = newRecovery(settings.RecoverDwell)
-	m.farewells = newFarewells()
+	m.farewells, m.reach = newFarewells(), newReach(cfg.Sources)
 	m.standings = newStandings()
 	m.history = newHistory()
 	m.advertised = m.Level()
@@ -271,6 +274,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	running.Go(func() { m.renew(ctx) })
 	running.Go(func() { m.apply(ctx) })
 	running.Go(func() { m.record(ctx) })
+	running.Go(func() { m.checkSources(ctx) })
 	alarm := time.NewTimer(refreshInterval)
 	defer alarm.Stop()
 	for {
@@ -298,6 +302,8 @@ func (m *Manager) step(ctx context.Context) {
 	}
 	m.probes.follow(ctx, m.group.Local().State, m.member)
 	m.serving.look(m.elapsed())
+	m.reach.look()
+	news := m.reach.version.Load()
 	j := m.compute()
 	m.beat.Store(int64(max(m.elapsed(), 1)))
 	m.notify()
@@ -307,7 +313,7 @@ func (m *Manager) step(ctx context.Context) {
 	m.standings.set(standing{
 		generation: j.inputs.Generation, epoch: j.epoch, ready: m.initialised.Load() && sound, placed: j.inputs.Set != "",
 		primary: j.inputs.Role == Primary, wants: j.wants && sound, fit: j.fit && sound,
-		gateway: j.inputs.Policies.Gateway, resigned: j.inputs.Fault == Stopping, leaseTime: cmp.Or(j.inputs.Policies.leaseTime, ServingLeaseTTL), news: bids,
+		gateway: j.inputs.Policies.Gateway, resigned: j.inputs.Fault == Stopping, leaseTime: cmp.Or(j.inputs.Policies.leaseTime, ServingLeaseTTL), news: news + bids,
 	})
 }
 
@@ -358,7 +364,7 @@ func (m *Manager) current() *judgement {
 
 // inputsVersion changes whenever an input changed that is not in the replicated state. It never moves back.
 func (m *Manager) inputsVersion() uint64 {
-	v := m.probes.version.Load() + m.recovery.version.Load() + m.serving.version.Load()
+	v := m.probes.version.Load() + m.recovery.version.Load() + m.serving.version.Load() + m.reach.version.Load()
 	if m.initialised.Load() {
 		v++
 	}
@@ -464,7 +470,7 @@ func (m *Manager) inputs(state *fsm.State, last *judgement) Inputs {
 		m.failed = f
 		m.recovery.fault()
 	}
-	in.Recovering = m.recovery.active()
+	in.Recovering, in.Lacks = m.recovery.active(), m.reach.lacking()
 	if mt, ok := state.Maintenance(m.member); ok && mt.GetActive() {
 		in.Maintenance, in.MaintenanceReason = true, mt.GetReason()
 	}

@@ -70,6 +70,8 @@ type Inputs struct {
 	Policies Policies
 	// Recovering: the server is back from a fault, and its dwell or its self-test read is outstanding.
 	Recovering bool
+	// Lacks are the sources that the server has lost, and that a fit server of its set has beside all of its own.
+	Lacks []string
 	// Inconsistencies are the contradictions that were found at run time (docs/redundancy.md), for people.
 	Inconsistencies []string
 	// Fault is why the server has no data, or NoFault.
@@ -83,7 +85,7 @@ func (in Inputs) equal(o Inputs) bool {
 	return in.Generation == o.Generation && in.Set == o.Set && in.Role == o.Role && slices.Equal(in.Peers, o.Peers) &&
 		slices.Equal(in.Unreachable, o.Unreachable) && in.MidApply == o.MidApply && in.Lease == o.Lease && in.Denied == o.Denied &&
 		in.Policies == o.Policies && in.Recovering == o.Recovering && slices.Equal(in.Inconsistencies, o.Inconsistencies) && in.Fault == o.Fault &&
-		in.Maintenance == o.Maintenance && in.MaintenanceReason == o.MaintenanceReason
+		in.Maintenance == o.Maintenance && in.MaintenanceReason == o.MaintenanceReason && slices.Equal(in.Lacks, o.Lacks)
 }
 
 // Level is a ServiceLevel with what made it.
@@ -165,6 +167,8 @@ func (in *Inputs) applies(b Band) []string {
 		return one(in.Fault != NoFault, in.Fault.reason())
 	case InvalidTopology:
 		return in.Inconsistencies
+	case NoSource:
+		return one(len(in.Lacks) > 0, "no source: another server of the set reaches "+strings.Join(in.Lacks, ", ")+", and this one doesn't")
 	case Recovering:
 		return one(in.Recovering, "recovering: back from a fault")
 	case Unconfirmed:
