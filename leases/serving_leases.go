@@ -179,7 +179,7 @@ func (b *servingLeases) decide(m source, clock node.Clock, req *peerv1.RenewServ
 	}
 	resp.Confirmed = true
 	set, server, ok := state.Server(me)
-	b.compare(resp, set, me, now)
+	b.compare(resp, state, set, me, now)
 	if !ok || !req.GetWantsHealthy() {
 		return v
 	}

@@ -63,14 +63,15 @@ func advantage(better, worse said) (sources []string) {
 
 // compare tells a server which sources it lacks beside the others of its set, and which it has to
 // check because another has lost them.
-func (b *servingLeases) compare(resp *peerv1.RenewServingResponse, set *quoratev1.RedundantSet, me string, now time.Duration) {
+func (b *servingLeases) compare(resp *peerv1.RenewServingResponse, state *fsm.State, set *quoratev1.RedundantSet, me string, now time.Duration) {
 	if len(set.GetSources()) == 0 {
 		return
 	}
 	mine, patience, unheard := b.said[me], clock.Longest(fsm.PoliciesOf(set).LeaseTime), false
 	for _, server := range set.GetServers() {
 		other, heard := b.said[server.GetMember()]
-		unheard = unheard || !heard && now-b.opened < patience
+		right, _ := state.Serving(server.GetMember())
+		unheard = unheard || !heard && now-b.opened < patience && !b.hasEnded(string(right.GetFarewellHash()))
 		if !heard || now-other.at >= patience || b.hasEnded(other.process) {
 			continue
 		}

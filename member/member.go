@@ -142,12 +142,12 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.trust = application.group
 	m.trust.source, m.trust.caughtUp = m.node, m.registry.caughtUp.Load
+	p.openGateway(m, application)
 	manager, err := p.newManager(m, credentials, application)
 	if err != nil {
 		return nil, err
 	}
 	m.manager.Store(manager)
-	p.openGateway(m, application)
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}

@@ -33,7 +33,8 @@ type predicted struct {
 
 // plannedLevel is what a server advertises that has its lease and sees its peers. What else there is to say of it is in the inputs.
 func plannedLevel(set *quoratev1.RedundantSet, server *quoratev1.RedundantServer, in redundancy.Inputs) predicted {
-	in.Set, in.Role, in.Policies, in.Lease = set.GetId(), server.GetRole(), redundancy.PoliciesOf(set), redundancy.Confirmed
+	in.Set, in.Role, in.Policies = set.GetId(), server.GetRole(), redundancy.PoliciesOf(set)
+	in.Lease = max(in.Lease, redundancy.Confirmed)
 	if server.GetRole() == fsm.RolePrimary {
 		in.Lease = redundancy.Granted
 	}
@@ -220,10 +221,35 @@ func (p *plan) level(server string) predicted {
 
 func levelIn(state *fsm.State, member string) predicted {
 	set, server, _ := state.Server(member)
+	in := inputsIn(state, member)
+	if standInOf(state, set) == member {
+		in.Lease = redundancy.StandIn
+	}
+	return plannedLevel(set, server, in)
+}
+
+func inputsIn(state *fsm.State, member string) redundancy.Inputs {
 	_, maintenance := state.Maintenance(member)
-	return plannedLevel(set, server, redundancy.Inputs{
-		Generation: state.CurrentGeneration().GetNumber(), MidApply: state.MidApply(member), Maintenance: maintenance,
-	})
+	return redundancy.Inputs{Generation: state.CurrentGeneration().GetNumber(), MidApply: state.MidApply(member), Maintenance: maintenance}
+}
+
+// standInOf returns the Backup that stands in for a Primary that yields, empty if none does. Of
+// several that are fit it is the one with the right, or else any: here the first.
+func standInOf(state *fsm.State, set *quoratev1.RedundantSet) (standIn string) {
+	if !fsm.IsGateway(set) || set.GetPolicies().GetStandIn() == 0 {
+		return ""
+	}
+	for _, server := range set.GetServers() {
+		level := plannedLevel(set, server, inputsIn(state, server.GetMember()))
+		_, holds := state.Serving(server.GetMember())
+		switch primary := server.GetRole() == fsm.RolePrimary; {
+		case primary && level.GetLevel() >= redundancy.Healthy:
+			return ""
+		case !primary && level.band == redundancy.Authoritative && (standIn == "" || holds):
+			standIn = server.GetMember()
+		}
+	}
+	return standIn
 }
 
 // levelsOf is what the servers of a set advertise, in the order of the document; nothing if there is no such set.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
@@ -23,6 +24,7 @@ type Server struct {
 	id      string
 	host    *host
 	manager *redundancy.Manager
+	cable   *cable
 	cancel  context.CancelFunc
 	done    chan struct{}
 }
@@ -41,6 +43,12 @@ const (
 	NoWaitOfNewLeader
 	// Unconfirmed lets a leader grant leases without asking a majority. It is the network's TrustOwnTerm.
 	Unconfirmed
+	// IgnoreLeaseTime lets a server count every lease as one of the longest time.
+	IgnoreLeaseTime
+	// FarewellOfLiving lets a guard tell the farewell of a process that is only paused.
+	FarewellOfLiving
+	// YieldWhileHolding lets a server that has lost a source say that it yields before it has given its lease back.
+	YieldWhileHolding
 )
 
 // host is a node as its manager sees it, through a process that can be stopped for a while.
@@ -48,6 +56,8 @@ type host struct {
 	node   *leases.Node
 	clock  *Clock
 	mutant Mutant
+	// deaf loses the answers to its questions for a lease.
+	deaf atomic.Bool
 
 	mu sync.Mutex
 	// going is closed when the process goes on; it is nil while it does.
@@ -142,12 +152,20 @@ func (h *host) Propose(ctx context.Context, c *logv1.Command) (*logv1.Outcome, e
 func (h *host) RenewServing(ctx context.Context, req *peerv1.RenewServingRequest) (*peerv1.RenewServingResponse, error) {
 	h.awake()
 	asked := h.clock.Elapsed()
+	if h.mutant == YieldWhileHolding && len(req.GetSources()) > 0 && !req.GetSources()[0].GetReached() {
+		req.WantsHealthy, req.HoldsHealthy, req.Sources = false, false, nil
+	}
 	resp, err := h.node.RenewServing(ctx, req)
 	h.awake()
 	if err != nil {
 		return nil, err
 	}
+	if h.deaf.Load() {
+		return nil, errors.New("the answer was lost")
+	}
 	switch h.mutant {
+	case IgnoreLeaseTime:
+		resp.LeaseTime = nil
 	case CountFromAnswer:
 		h.mu.Lock()
 		h.behind += h.clock.Elapsed() - asked
@@ -171,15 +189,16 @@ func (w *World) Serve(id string, mutant Mutant, servers *Servers) (*Server, erro
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	source := &cable{since: time.Now()}
 	m, err := redundancy.New(redundancy.Config{
 		Member: id, Group: h, Prober: &prober{from: id, servers: servers}, ApplicationURI: "urn:sim:" + id, Applier: w.Applier, Now: h.now, Logger: log.With("member", id),
-		Settings: redundancy.Settings{RecoverDwell: recoverDwell},
+		Settings: redundancy.Settings{RecoverDwell: recoverDwell}, Sources: source,
 	})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{id: id, host: h, manager: m, cancel: cancel, done: make(chan struct{})}
+	s := &Server{id: id, host: h, manager: m, cable: source, cancel: cancel, done: make(chan struct{})}
 	m.Subscribe(func() { servers.observer.look() })
 	go func() {
 		defer close(s.done)
@@ -262,6 +281,9 @@ func (s *Servers) Pause(id string) {
 	if server := s.get(id); server != nil {
 		s.world.Network.Pause(id)
 		server.host.pause()
+		if s.mutant == FarewellOfLiving {
+			s.bid(server.manager.Farewell())
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/fsm"
 	"quorate/leases"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -31,9 +32,11 @@ type ServingScenario struct {
 	// For is how long publishes and faults go on, in virtual time, and Calm the longest time between two faults and of each.
 	For, Calm time.Duration
 	// Think is the longest pause between two publishes.
-	Think  time.Duration
-	Mutant Mutant
-	Trace  func(format string, args ...any)
+	Think time.Duration
+	// Gateways gives most sets a source and a lease time, and adds the faults of such sets.
+	Gateways bool
+	Mutant   Mutant
+	Trace    func(format string, args ...any)
 }
 
 // ServingResult is what came of it.
@@ -150,13 +153,12 @@ func (r *servingRun) publishes(rng *rand.Rand, stop chan struct{}) {
 			r.pause(20 * time.Millisecond)
 			continue
 		}
+		topology := randomTopology(rng)
+		if r.Gateways {
+			withGateways(rng, topology)
+		}
 		ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
-		o, err := n.Propose(ctx, &logv1.Command{
-			RequestId: fmt.Sprintf("p%d", i), Actor: &quoratev1.Actor{Name: "sim", Role: "operator"},
-			Body: &logv1.Command_PublishTopology{PublishTopology: &logv1.PublishTopology{
-				ExpectedGeneration: n.Local().State.CurrentGeneration().GetNumber(), Topology: randomTopology(rng),
-			}},
-		})
+		o, err := n.Propose(ctx, publishing(fmt.Sprintf("p%d", i), n.Local().State.CurrentGeneration().GetNumber(), topology))
 		cancel()
 		if err == nil && o.GetRefusal() == nil {
 			r.result.Publishes++
@@ -170,6 +172,12 @@ func (r *servingRun) publishes(rng *rand.Rand, stop chan struct{}) {
 			r.pause(time.Duration(rng.Int64N(int64(30 * time.Millisecond))))
 		}
 	}
+}
+
+func publishing(request string, expected uint64, t *quoratev1.Topology) *logv1.Command {
+	c := fsm.PublishCommand(&logv1.PublishTopology{ExpectedGeneration: expected, Topology: t})
+	c.RequestId, c.Actor = request, &quoratev1.Actor{Name: "sim", Role: "administrator"}
+	return c
 }
 
 // randomTopology puts the members into two sets, or some of them into none, under names that change at times.
@@ -221,7 +229,11 @@ func (r *servingRun) faults(rng *rand.Rand) {
 	for ends := time.Now().Add(r.For); time.Now().Before(ends); {
 		r.pause(time.Duration(rng.Int64N(int64(r.Calm))))
 		r.result.Faults++
-		r.fault(rng)
+		if r.Gateways && rng.IntN(2) == 0 {
+			r.gatewayFault(rng)
+		} else {
+			r.fault(rng)
+		}
 	}
 	r.heal(rng)
 }

@@ -23,6 +23,7 @@ func runServing(t *testing.T, seed uint64, mutant Mutant, length time.Duration) 
 		var trace []string
 		began := time.Now()
 		s := ServingScenario{Seed: seed, For: length, Calm: 6 * time.Second, Think: 3 * time.Second, Mutant: mutant}
+		s.Gateways = mutant == NoMutant && seed%4 >= 2
 		if seed%3 == 0 {
 			// Time enough for stand-ins and automatic failover.
 			s.For, s.Calm, s.Think = 2*length, 20*time.Second, 40*time.Second
@@ -216,6 +217,10 @@ func (f *fleet) publish(primary string, policies *quoratev1.RedundancyPolicies) 
 // publishBy does so by way of a member.
 func (f *fleet) publishBy(by, primary string, policies *quoratev1.RedundancyPolicies) {
 	f.t.Helper()
+	f.publishSet(by, pairOf(primary, policies))
+}
+
+func pairOf(primary string, policies *quoratev1.RedundancyPolicies) *quoratev1.RedundantSet {
 	set := &quoratev1.RedundantSet{Id: "line-a", Mode: "WARM", Policies: policies}
 	for _, id := range []string{"m1", "m2"} {
 		role := redundancy.Backup
@@ -226,10 +231,13 @@ func (f *fleet) publishBy(by, primary string, policies *quoratev1.RedundancyPoli
 			Member: id, Role: role, ApplicationUri: "urn:sim:" + id, EndpointUrl: "opc.tcp://" + id + ":4840", HealthUrl: "http://" + id + ":7201/healthz",
 		})
 	}
+	return set
+}
+
+func (f *fleet) publishSet(by string, set *quoratev1.RedundantSet) {
+	f.t.Helper()
 	current := f.Node(by).Local().State.CurrentGeneration().GetNumber()
-	o := propose(f.t, f.Node(by), withID(fmt.Sprintf("p%d", current), &logv1.Command{Body: &logv1.Command_PublishTopology{
-		PublishTopology: &logv1.PublishTopology{ExpectedGeneration: current, Topology: &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{set}}},
-	}}))
+	o := propose(f.t, f.Node(by), publishing(fmt.Sprintf("p%d", current), current, &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{set}}))
 	if r := o.GetRefusal(); r != nil {
 		f.t.Fatal(r)
 	}

@@ -930,7 +930,11 @@ type RenewServingRequest struct {
 	// Farewells of processes that will never use a lease again: its own, when it stops.
 	Farewells [][]byte `protobuf:"bytes,9,rep,name=farewells,proto3" json:"farewells,omitempty"`
 	// A Backup is confirmed for a while yet: the leader may hold the question until it can stand in.
-	StandsBy      bool `protobuf:"varint,10,opt,name=stands_by,json=standsBy,proto3" json:"stands_by,omitempty"`
+	StandsBy bool `protobuf:"varint,10,opt,name=stands_by,json=standsBy,proto3" json:"stands_by,omitempty"`
+	// The sources of its set, but for those that it is trying for the first time.
+	Sources []*SourceReach `protobuf:"bytes,11,rep,name=sources,proto3" json:"sources,omitempty"`
+	// It lacks some, by a leader's word.
+	Lowered       bool `protobuf:"varint,12,opt,name=lowered,proto3" json:"lowered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1039,91 @@ func (x *RenewServingRequest) GetStandsBy() bool {
 	return false
 }
 
+func (x *RenewServingRequest) GetSources() []*SourceReach {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *RenewServingRequest) GetLowered() bool {
+	if x != nil {
+		return x.Lowered
+	}
+	return false
+}
+
+// SourceReach is what a server knows of a source. Ages are by its monotonic clock.
+type SourceReach struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Source  string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	Reached bool                   `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	// For how long that has been so.
+	Age *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
+	// Since the last check began that the source answered; absent if there was none.
+	CheckAge      *durationpb.Duration `protobuf:"bytes,4,opt,name=check_age,json=checkAge,proto3" json:"check_age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SourceReach) Reset() {
+	*x = SourceReach{}
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SourceReach) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SourceReach) ProtoMessage() {}
+
+func (x *SourceReach) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SourceReach.ProtoReflect.Descriptor instead.
+func (*SourceReach) Descriptor() ([]byte, []int) {
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SourceReach) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *SourceReach) GetReached() bool {
+	if x != nil {
+		return x.Reached
+	}
+	return false
+}
+
+func (x *SourceReach) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *SourceReach) GetCheckAge() *durationpb.Duration {
+	if x != nil {
+		return x.CheckAge
+	}
+	return nil
+}
+
 type UnreachableServer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Server string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -1046,7 +1135,7 @@ type UnreachableServer struct {
 
 func (x *UnreachableServer) Reset() {
 	*x = UnreachableServer{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1147,7 @@ func (x *UnreachableServer) String() string {
 func (*UnreachableServer) ProtoMessage() {}
 
 func (x *UnreachableServer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1160,7 @@ func (x *UnreachableServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreachableServer.ProtoReflect.Descriptor instead.
 func (*UnreachableServer) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UnreachableServer) GetServer() string {
@@ -1103,14 +1192,19 @@ type RenewServingResponse struct {
 	// Why healthy was not granted, for people.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The TTL of a healthy lease. Absent means 5 s.
-	LeaseTime     *durationpb.Duration `protobuf:"bytes,7,opt,name=lease_time,json=leaseTime,proto3" json:"lease_time,omitempty"`
+	LeaseTime *durationpb.Duration `protobuf:"bytes,7,opt,name=lease_time,json=leaseTime,proto3" json:"lease_time,omitempty"`
+	// The sources that it has lost and a fit server of its set has. It says nothing unless compared: a new leader has yet to hear the others.
+	Lacks    []string `protobuf:"bytes,8,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	Compared bool     `protobuf:"varint,9,opt,name=compared,proto3" json:"compared,omitempty"`
+	// The sources that it has to check, because another server has lost them.
+	Doubted       []string `protobuf:"bytes,10,rep,name=doubted,proto3" json:"doubted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewServingResponse) Reset() {
 	*x = RenewServingResponse{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1216,7 @@ func (x *RenewServingResponse) String() string {
 func (*RenewServingResponse) ProtoMessage() {}
 
 func (x *RenewServingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1229,7 @@ func (x *RenewServingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewServingResponse.ProtoReflect.Descriptor instead.
 func (*RenewServingResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RenewServingResponse) GetGeneration() uint64 {
@@ -1187,6 +1281,27 @@ func (x *RenewServingResponse) GetLeaseTime() *durationpb.Duration {
 	return nil
 }
 
+func (x *RenewServingResponse) GetLacks() []string {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
+func (x *RenewServingResponse) GetCompared() bool {
+	if x != nil {
+		return x.Compared
+	}
+	return false
+}
+
+func (x *RenewServingResponse) GetDoubted() []string {
+	if x != nil {
+		return x.Doubted
+	}
+	return nil
+}
+
 type RenewGateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Request       *v1.RenewGateRequest   `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
@@ -1196,7 +1311,7 @@ type RenewGateRequest struct {
 
 func (x *RenewGateRequest) Reset() {
 	*x = RenewGateRequest{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1323,7 @@ func (x *RenewGateRequest) String() string {
 func (*RenewGateRequest) ProtoMessage() {}
 
 func (x *RenewGateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1336,7 @@ func (x *RenewGateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewGateRequest.ProtoReflect.Descriptor instead.
 func (*RenewGateRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RenewGateRequest) GetRequest() *v1.RenewGateRequest {
@@ -1242,7 +1357,7 @@ type RenewGateResponse struct {
 
 func (x *RenewGateResponse) Reset() {
 	*x = RenewGateResponse{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1369,7 @@ func (x *RenewGateResponse) String() string {
 func (*RenewGateResponse) ProtoMessage() {}
 
 func (x *RenewGateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1382,7 @@ func (x *RenewGateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewGateResponse.ProtoReflect.Descriptor instead.
 func (*RenewGateResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RenewGateResponse) GetResponse() *v1.RenewGateResponse {
@@ -1295,7 +1410,7 @@ type CheckAdapterRequest struct {
 
 func (x *CheckAdapterRequest) Reset() {
 	*x = CheckAdapterRequest{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1422,7 @@ func (x *CheckAdapterRequest) String() string {
 func (*CheckAdapterRequest) ProtoMessage() {}
 
 func (x *CheckAdapterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1435,7 @@ func (x *CheckAdapterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAdapterRequest.ProtoReflect.Descriptor instead.
 func (*CheckAdapterRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CheckAdapterRequest) GetAdapter() string {
@@ -1347,7 +1462,7 @@ type CheckAdapterResponse struct {
 
 func (x *CheckAdapterResponse) Reset() {
 	*x = CheckAdapterResponse{}
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1474,7 @@ func (x *CheckAdapterResponse) String() string {
 func (*CheckAdapterResponse) ProtoMessage() {}
 
 func (x *CheckAdapterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quorate_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1487,7 @@ func (x *CheckAdapterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAdapterResponse.ProtoReflect.Descriptor instead.
 func (*CheckAdapterResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_quorate_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CheckAdapterResponse) GetUnreachable() string {
@@ -1441,7 +1556,7 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\"2\n" +
 	"\x18ChangeMembershipResponse\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xe5\x02\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xb7\x03\n" +
 	"\x13RenewServingRequest\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x1e\n" +
 	"\n" +
@@ -1455,10 +1570,17 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\rfarewell_hash\x18\b \x01(\fR\ffarewellHash\x12\x1c\n" +
 	"\tfarewells\x18\t \x03(\fR\tfarewells\x12\x1b\n" +
 	"\tstands_by\x18\n" +
-	" \x01(\bR\bstandsBy\"X\n" +
+	" \x01(\bR\bstandsBy\x126\n" +
+	"\asources\x18\v \x03(\v2\x1c.quorate.peer.v1.SourceReachR\asources\x12\x18\n" +
+	"\alowered\x18\f \x01(\bR\alowered\"\xa4\x01\n" +
+	"\vSourceReach\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x18\n" +
+	"\areached\x18\x02 \x01(\bR\areached\x12+\n" +
+	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x126\n" +
+	"\tcheck_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bcheckAge\"X\n" +
 	"\x11UnreachableServer\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12+\n" +
-	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xf8\x01\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xc4\x02\n" +
 	"\x14RenewServingResponse\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -1469,7 +1591,11 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\tstep_down\x18\x05 \x01(\bR\bstepDown\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x128\n" +
 	"\n" +
-	"lease_time\x18\a \x01(\v2\x19.google.protobuf.DurationR\tleaseTime\"J\n" +
+	"lease_time\x18\a \x01(\v2\x19.google.protobuf.DurationR\tleaseTime\x12\x14\n" +
+	"\x05lacks\x18\b \x03(\tR\x05lacks\x12\x1a\n" +
+	"\bcompared\x18\t \x01(\bR\bcompared\x12\x18\n" +
+	"\adoubted\x18\n" +
+	" \x03(\tR\adoubted\"J\n" +
 	"\x10RenewGateRequest\x126\n" +
 	"\arequest\x18\x01 \x01(\v2\x1c.quorate.v1.RenewGateRequestR\arequest\"\x81\x01\n" +
 	"\x11RenewGateResponse\x129\n" +
@@ -1505,7 +1631,7 @@ func file_quorate_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_quorate_peer_v1_peer_proto_rawDescData
 }
 
-var file_quorate_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_quorate_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_quorate_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),                    // 0: quorate.peer.v1.Hello
 	(*GreetRequest)(nil),             // 1: quorate.peer.v1.GreetRequest
@@ -1524,68 +1650,72 @@ var file_quorate_peer_v1_peer_proto_goTypes = []any{
 	(*Learner)(nil),                  // 14: quorate.peer.v1.Learner
 	(*ChangeMembershipResponse)(nil), // 15: quorate.peer.v1.ChangeMembershipResponse
 	(*RenewServingRequest)(nil),      // 16: quorate.peer.v1.RenewServingRequest
-	(*UnreachableServer)(nil),        // 17: quorate.peer.v1.UnreachableServer
-	(*RenewServingResponse)(nil),     // 18: quorate.peer.v1.RenewServingResponse
-	(*RenewGateRequest)(nil),         // 19: quorate.peer.v1.RenewGateRequest
-	(*RenewGateResponse)(nil),        // 20: quorate.peer.v1.RenewGateResponse
-	(*CheckAdapterRequest)(nil),      // 21: quorate.peer.v1.CheckAdapterRequest
-	(*CheckAdapterResponse)(nil),     // 22: quorate.peer.v1.CheckAdapterResponse
-	nil,                              // 23: quorate.peer.v1.Hello.ConfigurationEntry
-	(v1.DataState)(0),                // 24: quorate.v1.DataState
-	(*v11.Founder)(nil),              // 25: quorate.log.v1.Founder
-	(*v11.Position)(nil),             // 26: quorate.log.v1.Position
-	(*v11.Command)(nil),              // 27: quorate.log.v1.Command
-	(*v11.Outcome)(nil),              // 28: quorate.log.v1.Outcome
-	(*v1.Member)(nil),                // 29: quorate.v1.Member
-	(*durationpb.Duration)(nil),      // 30: google.protobuf.Duration
-	(*v1.RenewGateRequest)(nil),      // 31: quorate.v1.RenewGateRequest
-	(*v1.RenewGateResponse)(nil),     // 32: quorate.v1.RenewGateResponse
-	(*v11.Refusal)(nil),              // 33: quorate.log.v1.Refusal
+	(*SourceReach)(nil),              // 17: quorate.peer.v1.SourceReach
+	(*UnreachableServer)(nil),        // 18: quorate.peer.v1.UnreachableServer
+	(*RenewServingResponse)(nil),     // 19: quorate.peer.v1.RenewServingResponse
+	(*RenewGateRequest)(nil),         // 20: quorate.peer.v1.RenewGateRequest
+	(*RenewGateResponse)(nil),        // 21: quorate.peer.v1.RenewGateResponse
+	(*CheckAdapterRequest)(nil),      // 22: quorate.peer.v1.CheckAdapterRequest
+	(*CheckAdapterResponse)(nil),     // 23: quorate.peer.v1.CheckAdapterResponse
+	nil,                              // 24: quorate.peer.v1.Hello.ConfigurationEntry
+	(v1.DataState)(0),                // 25: quorate.v1.DataState
+	(*v11.Founder)(nil),              // 26: quorate.log.v1.Founder
+	(*v11.Position)(nil),             // 27: quorate.log.v1.Position
+	(*v11.Command)(nil),              // 28: quorate.log.v1.Command
+	(*v11.Outcome)(nil),              // 29: quorate.log.v1.Outcome
+	(*v1.Member)(nil),                // 30: quorate.v1.Member
+	(*durationpb.Duration)(nil),      // 31: google.protobuf.Duration
+	(*v1.RenewGateRequest)(nil),      // 32: quorate.v1.RenewGateRequest
+	(*v1.RenewGateResponse)(nil),     // 33: quorate.v1.RenewGateResponse
+	(*v11.Refusal)(nil),              // 34: quorate.log.v1.Refusal
 }
 var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
-	24, // 0: quorate.peer.v1.Hello.data_state:type_name -> quorate.v1.DataState
-	25, // 1: quorate.peer.v1.Hello.founders:type_name -> quorate.log.v1.Founder
-	26, // 2: quorate.peer.v1.Hello.position:type_name -> quorate.log.v1.Position
-	23, // 3: quorate.peer.v1.Hello.configuration:type_name -> quorate.peer.v1.Hello.ConfigurationEntry
-	26, // 4: quorate.peer.v1.Hello.your_position:type_name -> quorate.log.v1.Position
+	25, // 0: quorate.peer.v1.Hello.data_state:type_name -> quorate.v1.DataState
+	26, // 1: quorate.peer.v1.Hello.founders:type_name -> quorate.log.v1.Founder
+	27, // 2: quorate.peer.v1.Hello.position:type_name -> quorate.log.v1.Position
+	24, // 3: quorate.peer.v1.Hello.configuration:type_name -> quorate.peer.v1.Hello.ConfigurationEntry
+	27, // 4: quorate.peer.v1.Hello.your_position:type_name -> quorate.log.v1.Position
 	0,  // 5: quorate.peer.v1.GreetRequest.hello:type_name -> quorate.peer.v1.Hello
 	0,  // 6: quorate.peer.v1.GreetResponse.hello:type_name -> quorate.peer.v1.Hello
-	27, // 7: quorate.peer.v1.ProposeRequest.command:type_name -> quorate.log.v1.Command
-	28, // 8: quorate.peer.v1.ProposeResponse.outcome:type_name -> quorate.log.v1.Outcome
-	29, // 9: quorate.peer.v1.StatusResponse.member:type_name -> quorate.v1.Member
+	28, // 7: quorate.peer.v1.ProposeRequest.command:type_name -> quorate.log.v1.Command
+	29, // 8: quorate.peer.v1.ProposeResponse.outcome:type_name -> quorate.log.v1.Outcome
+	30, // 9: quorate.peer.v1.StatusResponse.member:type_name -> quorate.v1.Member
 	14, // 10: quorate.peer.v1.ChangeMembershipRequest.add_learner:type_name -> quorate.peer.v1.Learner
 	14, // 11: quorate.peer.v1.ChangeMembershipRequest.replace:type_name -> quorate.peer.v1.Learner
-	17, // 12: quorate.peer.v1.RenewServingRequest.unreachable:type_name -> quorate.peer.v1.UnreachableServer
-	30, // 13: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
-	30, // 14: quorate.peer.v1.RenewServingResponse.lease_time:type_name -> google.protobuf.Duration
-	31, // 15: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
-	32, // 16: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
-	33, // 17: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
-	1,  // 18: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
-	3,  // 19: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
-	5,  // 20: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
-	7,  // 21: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
-	9,  // 22: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
-	11, // 23: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
-	13, // 24: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
-	16, // 25: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
-	19, // 26: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
-	21, // 27: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
-	2,  // 28: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
-	4,  // 29: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
-	6,  // 30: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
-	8,  // 31: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
-	10, // 32: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
-	12, // 33: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
-	15, // 34: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
-	18, // 35: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
-	20, // 36: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
-	22, // 37: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	18, // 12: quorate.peer.v1.RenewServingRequest.unreachable:type_name -> quorate.peer.v1.UnreachableServer
+	17, // 13: quorate.peer.v1.RenewServingRequest.sources:type_name -> quorate.peer.v1.SourceReach
+	31, // 14: quorate.peer.v1.SourceReach.age:type_name -> google.protobuf.Duration
+	31, // 15: quorate.peer.v1.SourceReach.check_age:type_name -> google.protobuf.Duration
+	31, // 16: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
+	31, // 17: quorate.peer.v1.RenewServingResponse.lease_time:type_name -> google.protobuf.Duration
+	32, // 18: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
+	33, // 19: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
+	34, // 20: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
+	1,  // 21: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
+	3,  // 22: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
+	5,  // 23: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
+	7,  // 24: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
+	9,  // 25: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
+	11, // 26: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
+	13, // 27: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
+	16, // 28: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
+	20, // 29: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
+	22, // 30: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
+	2,  // 31: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
+	4,  // 32: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
+	6,  // 33: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
+	8,  // 34: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
+	10, // 35: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
+	12, // 36: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
+	15, // 37: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
+	19, // 38: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
+	21, // 39: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
+	23, // 40: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
+	31, // [31:41] is the sub-list for method output_type
+	21, // [21:31] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_quorate_peer_v1_peer_proto_init() }
@@ -1606,7 +1736,7 @@ func file_quorate_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_peer_v1_peer_proto_rawDesc), len(file_quorate_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
