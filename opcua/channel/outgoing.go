@@ -113,6 +113,26 @@ func fault(now time.Time, hdr *ua.ResponseHeader, status ua.StatusCode) *ua.Serv
 	return f
 }
 
+// Room returns the size of the largest response that the client can be sent, and that of the largest
+// which can be sent now and leaves half of the queues free, in bytes.
+func (c *Channel) Room() (most, now int) {
+	o, limits := &c.out, &c.server.limits
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	most = limits.MaxQueueBytes / 2
+	if c.peerMaxMessage > 0 {
+		most = min(most, c.peerMaxMessage)
+	}
+	if body := o.token.send.maxBody(c.sendChunkSize); c.peerMaxChunks > 0 && c.peerMaxChunks <= most/body {
+		most = c.peerMaxChunks * body
+	}
+	mine, all := o.inflight+len(o.buf), int(c.server.queuedBytes.Load())
+	if all == 0 {
+		return most, limits.MaxQueueBytes/2 - mine
+	}
+	return most, min(limits.MaxQueueBytes/2-mine, max(limits.MaxQueuedBytes/2-all, fairQueue/2-mine))
+}
+
 // errTooLarge is returned for a response that exceeds what the client accepts,
 // or what may be queued for it.
 var errTooLarge = errors.New("channel: response is too large for the client")

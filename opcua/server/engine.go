@@ -30,6 +30,7 @@ type secureChannel interface {
 	Attach(v any)
 	Attached() any
 	RequestSize() int
+	Room() (most, now int)
 	Yield()
 	Send(requestID uint32, resp ua.Response) error
 	SendWithin(requestID uint32, resp ua.Response, limit uint32) error

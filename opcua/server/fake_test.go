@@ -30,7 +30,8 @@ type fakeChannel struct {
 	discovery bool
 	inUse     atomic.Bool
 	crowded   bool
-	size      int // of each request
+	size      int          // of each request
+	backlog   atomic.Int64 // bytes that the client has not read
 
 	mu       sync.Mutex
 	gone     bool
@@ -44,6 +45,8 @@ type sent struct {
 	id   uint32
 	resp ua.Response
 }
+
+func (c *fakeChannel) Room() (most, now int) { return 16 << 20, 16<<20 - int(c.backlog.Load()) }
 
 func (c *fakeChannel) Crowded() bool { return c.crowded && !c.inUse.Load() }
 

@@ -121,15 +121,19 @@ type draft struct {
 // drain takes at most limit values and events from the items that are waiting, in the order in which they began to wait.
 // more reports whether some are left.
 func (s *subscription) drain(limit int, m *draft) (d drained, more bool) {
+	room, bounded := s.room()
 	s.queueMu.Lock()
 	defer s.queueMu.Unlock()
-	n := 0
-	for _, it := range s.waiting {
-		n += it.due()
+	n, held := 0, false
+	if bounded {
+		limit, held = s.fit(limit, room)
+	}
+	for i := 0; i < len(s.waiting) && n < limit; i++ {
+		n += s.waiting[i].due()
 	}
 	n = min(n, limit)
 	if n == 0 {
-		return drained{}, len(s.waiting) > 0
+		return drained{}, len(s.waiting) > 0 && !held
 	}
 	block := m.value[:]
 	d.values = m.values[:0]
@@ -155,7 +159,7 @@ func (s *subscription) drain(limit int, m *draft) (d drained, more bool) {
 		done++
 	}
 	s.waiting = slices.Delete(s.waiting, 0, done)
-	return d, len(s.waiting) > 0
+	return d, len(s.waiting) > 0 && !held
 }
 
 // notifications are the parts of a message (Part 4 §7.26), nil if there are none.

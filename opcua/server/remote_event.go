@@ -91,6 +91,7 @@ func (r *remoteItem) Event(fields []*ua.Variant) {
 			h.audit = h.audit || r.item.sub.engine.space.IsSubtype(space.KeyOf(typ), auditEventType)
 		}
 	}
+	r.item.bound(weigh(h.selected...))
 	r.item.tell(h)
 }
 

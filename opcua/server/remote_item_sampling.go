@@ -131,6 +131,7 @@ func (r *remoteItem) offer() {
 	}
 	it.reference = dv
 	r.owed = min(r.owed+r.interval, maxOwed*r.interval)
+	it.bound(weigh(dv.Value))
 	it.push(r.stamped(dv))
 }
 

@@ -203,3 +203,44 @@ func TestAuditEventsOfOtherServersAreForAuditors(t *testing.T) {
 		}
 	})
 }
+
+func TestHugeValuesAreBoundedAndHoldUpNoOthers(t *testing.T) {
+	withFeed(t, func(t *testing.T, r *rig, f *handFeed, sub uint32) {
+		r.monitorFed(sub, ua.ReadValueID{}, ua.MonitoringParameters{ClientHandle: 1})
+		r.monitor(sub, levelKey.NodeID(), 1)
+		huge := func(size int, n byte) {
+			b := make([]byte, size)
+			b[0] = n
+			f.send(b, int(n))
+		}
+		r.ch.backlog.Store(10 << 20)
+		for n := range byte(8) {
+			huge(10_000_000, n)
+		}
+		r.publish()
+		resp := r.after(100 * time.Millisecond)[0].resp.(*ua.PublishResponse)
+		if got := values(t, resp); len(got) != 1 || got[0].ClientHandle != 7 || resp.MoreNotifications {
+			t.Fatalf("%d values go to a client that has no room for a huge one", len(got))
+		}
+		r.ch.backlog.Store(0)
+		for n := byte(5); n < 12; n++ {
+			resp = r.nextMessage().(*ua.PublishResponse)
+			got := values(t, resp)
+			if len(got) != 1 || got[0].Value.Value.ByteString()[0] != n || (got[0].Value.Status&infoOverflow != 0) != (n == 5) {
+				t.Fatalf("want %d alone: got %d values, first %d with %v", n, len(got), got[0].Value.Value.ByteString()[0], got[0].Value.Status)
+			}
+			if n >= 7 {
+				huge(10_000_000, n+1)
+			}
+		}
+		if kept := resp.AvailableSequenceNumbers; len(kept) != 3 {
+			t.Errorf("kept for Republish: %v", kept)
+		}
+		r.nextMessage()
+		huge(17<<20, 13)
+		f.send(int32(14), 14)
+		if got := values(t, r.nextMessage()); len(got) != 2 || got[0].Value.Status != ua.StatusBadEncodingLimitsExceeded || got[1].Value.Value.Int() != 14 {
+			t.Errorf("got %d values, first %v", len(got), got[0].Value.Status)
+		}
+	})
+}

@@ -25,6 +25,7 @@ type subscription struct {
 	limit     int           // values per message
 	priority  uint8
 	enabled   bool
+	bulk      bulk
 
 	keepAliveLeft uint32
 	lifetimeLeft  uint32
