@@ -74,6 +74,8 @@ type layout struct {
 type link struct {
 	*source.Source
 	settings *quoratev1.Source
+	browsed  browsed
+	points   historyPoints
 }
 
 // New returns a gateway without sources. It has to be ended with Close.

@@ -68,7 +68,7 @@ const (
 	DefaultMaxMessageSize        = 2 << 20
 	DefaultMaxChunkCount         = 256
 	DefaultMaxPartialBytes       = 64 << 20
-	DefaultMaxQueueBytes         = 8 << 20
+	DefaultMaxQueueBytes         = 32 << 20
 	DefaultMaxQueuedBytes        = 64 << 20
 	DefaultMaxQueueMessages      = 4_096
 	DefaultHandshakeTimeout      = 10 * time.Second

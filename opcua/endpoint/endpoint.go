@@ -223,6 +223,7 @@ func New(cfg Config) (*Endpoint, error) {
 		ApplicationName: applicationName(cfg.Member),
 		Space:           e.space,
 		Branch:          cfg.branch(),
+		Remote:          cfg.remote(),
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
 		Methods:         e.withPush(e.methods()),
@@ -268,6 +269,9 @@ func New(cfg Config) (*Endpoint, error) {
 	if cfg.Registration.DiscoveryURL != "" {
 		e.running.Go(func() { e.keepRegistered(ctx) })
 	}
+	if cfg.Gateway != nil {
+		e.running.Go(func() { e.followNamespaces(ctx) })
+	}
 	if cfg.Tree != nil {
 		e.lookAtOrigins() // For the first client.
 		e.running.Go(func() { e.followOrigins(ctx) })
@@ -294,7 +298,7 @@ func (e *Endpoint) makeSpace() error {
 	if e.origins, err = e.originCollection(); err != nil {
 		return err
 	}
-	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.table, e.partitions, e.devices, e.origins, standard); err != nil {
+	if e.space, err = space.New([]string{space.NamespaceUA, e.cfg.ApplicationURI, StateNamespace}, e.cfg.withFolders(e.table, e.partitions, e.devices, e.origins, standard)...); err != nil {
 		return err
 	}
 	e.space = e.space.WithRoles(e.cfg.roles())

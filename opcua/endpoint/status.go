@@ -25,7 +25,7 @@ func applicationName(member string) string { return productName + " " + member }
 
 // statusNodes are ServerStatus and what stands beside it on the Server object (Part 5 §6.3.1, §12.10).
 func (e *Endpoint) statusNodes(b *builder) {
-	b.constant(id.Server_NamespaceArray, e.space.Namespaces())
+	b.override(id.Server_NamespaceArray, e.namespaceArray)
 	b.constant(id.Server_Auditing, true)
 	if e.cfg.SetMaintenance != nil {
 		b.override(id.Server_RequestServerStateChange, nil, forAdministrators)

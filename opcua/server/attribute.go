@@ -68,13 +68,19 @@ func (v *services) write(in scope, s *session, r *ua.WriteRequest) (ua.Response,
 	return &ua.WriteResponse{Results: results}, ua.StatusOK
 }
 
-// historyRead says of every node that it has no history.
-func (v *services) historyRead(in scope, r *ua.HistoryReadRequest) (ua.Response, ua.StatusCode) {
-	if status := v.engine.operations(len(r.NodesToRead)); status != ua.StatusOK {
-		return nil, status
+// checkHistoryRead says what is wrong with a HistoryRead as a whole.
+func (v *services) checkHistoryRead(r *ua.HistoryReadRequest) ua.StatusCode {
+	status := v.engine.operations(len(r.NodesToRead))
+	if status == ua.StatusOK && !validTimestamps(r.TimestampsToReturn) {
+		return ua.StatusBadTimestampsToReturnInvalid
 	}
-	if !validTimestamps(r.TimestampsToReturn) {
-		return nil, ua.StatusBadTimestampsToReturnInvalid
+	return status
+}
+
+// historyRead says of every own node that it has no history.
+func (v *services) historyRead(in scope, r *ua.HistoryReadRequest) (ua.Response, ua.StatusCode) {
+	if status := v.checkHistoryRead(r); status != ua.StatusOK {
+		return nil, status
 	}
 	results := make([]*ua.HistoryReadResult, len(r.NodesToRead))
 	for i, n := range r.NodesToRead {

@@ -22,6 +22,17 @@ type Remote interface {
 	Cached(node *ua.ReadValueID, maxAge float64) *ua.DataValue
 	// Read returns values with the timestamps that they have. They are not modified.
 	Read(ctx context.Context, maxAge float64, nodes []*ua.ReadValueID) []*ua.DataValue
+	// Extends reports whether a node of the own space may have references to remote ones that fit a
+	// description.
+	Extends(own *space.Space, d *ua.BrowseDescription) bool
+	// Browse returns all references of remote nodes, and those that extend own ones, with all their
+	// fields and in a stable order. They are not modified. It is asked again for each page, and
+	// should then answer as it did before.
+	Browse(ctx context.Context, nodes []*ua.BrowseDescription, continued bool) []*ua.BrowseResult
+	// Translate has the holders follow paths that start at their nodes.
+	Translate(ctx context.Context, paths []*ua.BrowsePath) []*ua.BrowsePathResult
+	// HistoryRead answers a request whose nodes are all remote.
+	HistoryRead(ctx context.Context, r *ua.HistoryReadRequest) []*ua.HistoryReadResult
 }
 
 // tripFor returns the trip of a request that names remote nodes. For any other it is nil, and so it
@@ -33,6 +44,14 @@ func (v *services) tripFor(s *session, req ua.Request) *trip {
 	switch r := req.(type) {
 	case *ua.ReadRequest:
 		return v.readTrip(s, r)
+	case *ua.BrowseRequest:
+		return v.browseTrip(s, r)
+	case *ua.BrowseNextRequest:
+		return v.browseNextTrip(s, r)
+	case *ua.TranslateBrowsePathsToNodeIDsRequest:
+		return v.translateTrip(s, r)
+	case *ua.HistoryReadRequest:
+		return v.historyTrip(r)
 	}
 	return nil
 }
@@ -42,6 +61,8 @@ type split[Op, Result any] struct {
 	ops []Op
 	// node returns the node of an operation, by which it is remote or not.
 	node func(Op) *ua.NodeID
+	// also, which may be nil, chooses operations on own nodes that count as remote ones.
+	also func(Op) bool
 	// known, which may be nil, gives the result of a remote operation that needs no other server.
 	// It is called on the goroutine of the connection, and changes nothing.
 	known func(Op) (Result, bool)
@@ -61,15 +82,16 @@ type split[Op, Result any] struct {
 // trip returns the trip that answers all operations in their order, or nil if none is remote. The
 // caller has checked what concerns the request as a whole, such as the number of operations.
 func (p split[Op, Result]) trip(remote Remote) *trip {
-	isRemote := func(op Op) bool { return remote.Owns(space.KeyOf(p.node(op))) }
-	if !slices.ContainsFunc(p.ops, isRemote) {
+	isRemote := func(op Op) bool { return remote.Owns(space.KeyOf(p.node(op))) || p.also != nil && p.also(op) }
+	first := slices.IndexFunc(p.ops, isRemote)
+	if first < 0 {
 		return nil
 	}
 	t := &trip{ordered: p.ordered}
 	results := make([]Result, len(p.ops))
 	var own, away []int
 	for i, op := range p.ops {
-		if !isRemote(op) {
+		if i < first || i > first && !isRemote(op) {
 			own = append(own, i)
 			continue
 		}
@@ -80,7 +102,7 @@ func (p split[Op, Result]) trip(remote Remote) *trip {
 			}
 		}
 		away = append(away, i)
-		t.visit(remote.Holder(p.node(op).Namespace()))
+		t.visit(remote.Holder(space.KeyOf(p.node(op)).Namespace()))
 	}
 	if len(own) > 0 {
 		t.own = p.own(pick(p.ops, own))

@@ -30,14 +30,16 @@ type continuation struct {
 	what *ua.BrowseDescription
 	at   space.Position
 	max  int
+
+	remote *remotePlace // nil if the own space has all references
 }
 
-// put keeps a place. Points of earlier calls make room for it; it returns nil if only points of this call are left.
+// put keeps a place. Points of earlier calls make room for it; it returns nil if only points of this call and later ones are left.
 func (c *continuations) put(k *continuation) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.list) == c.limit {
-		if c.list[0].call == k.call {
+		if c.list[0].call >= k.call {
 			return nil
 		}
 		c.list = slices.Delete(c.list, 0, 1)
@@ -70,6 +72,14 @@ func (c *continuations) node(point []byte) *ua.NodeID {
 	return nil
 }
 
+// isRemote reports whether a point is of a Browse that concerns remote nodes.
+func (c *continuations) isRemote(point []byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := c.index(point)
+	return i >= 0 && c.list[i].remote != nil
+}
+
 // index returns where a point is in the list, or -1. mu is held.
 func (c *continuations) index(point []byte) int {
 	if len(point) != 8 {
@@ -79,17 +89,27 @@ func (c *continuations) index(point []byte) int {
 	return slices.IndexFunc(c.list, func(k *continuation) bool { return k.id == id })
 }
 
+// checkBrowse says what is wrong with a Browse as a whole.
+func (v *services) checkBrowse(r *ua.BrowseRequest) ua.StatusCode {
+	status := v.engine.operations(len(r.NodesToBrowse))
+	if status == ua.StatusOK && r.View != nil && !space.KeyOf(r.View.ViewID).IsNull() {
+		return ua.StatusBadViewIDUnknown // There are no views.
+	}
+	return status
+}
+
+func (v *services) referencesPerNode(r *ua.BrowseRequest) int {
+	if r.RequestedMaxReferencesPerNode == 0 {
+		return v.limits.MaxReferencesPerNode
+	}
+	return int(min(uint32(v.limits.MaxReferencesPerNode), r.RequestedMaxReferencesPerNode))
+}
+
 func (v *services) browse(in scope, s *session, r *ua.BrowseRequest) (ua.Response, ua.StatusCode) {
-	if status := v.engine.operations(len(r.NodesToBrowse)); status != ua.StatusOK {
+	if status := v.checkBrowse(r); status != ua.StatusOK {
 		return nil, status
 	}
-	if r.View != nil && !space.KeyOf(r.View.ViewID).IsNull() {
-		return nil, ua.StatusBadViewIDUnknown // There are no views.
-	}
-	most := v.limits.MaxReferencesPerNode
-	if r.RequestedMaxReferencesPerNode > 0 {
-		most = int(min(uint32(most), r.RequestedMaxReferencesPerNode))
-	}
+	most := v.referencesPerNode(r)
 	call := s.points.calls.Add(1)
 	budget := v.limits.MaxScanPerCall
 	results := make([]*ua.BrowseResult, len(r.NodesToBrowse))

@@ -258,6 +258,33 @@ func describe(r Reference, target *Node, mask ua.BrowseResultMask) *ua.Reference
 	return &d.ReferenceDescription
 }
 
+// Masked returns a reference that has all fields with those of the mask alone.
+func Masked(r *ua.ReferenceDescription, mask ua.BrowseResultMask) *ua.ReferenceDescription {
+	if mask&ua.BrowseResultMaskAll == ua.BrowseResultMaskAll {
+		return r
+	}
+	m := *r
+	if mask&ua.BrowseResultMaskReferenceTypeID == 0 {
+		m.ReferenceTypeID = nullID
+	}
+	if mask&ua.BrowseResultMaskIsForward == 0 {
+		m.IsForward = false
+	}
+	if mask&ua.BrowseResultMaskNodeClass == 0 {
+		m.NodeClass = ua.NodeClassUnspecified
+	}
+	if mask&ua.BrowseResultMaskBrowseName == 0 {
+		m.BrowseName = nullName
+	}
+	if mask&ua.BrowseResultMaskDisplayName == 0 {
+		m.DisplayName = nullText
+	}
+	if mask&ua.BrowseResultMaskTypeDefinition == 0 {
+		m.TypeDefinition = nullExpandedID
+	}
+	return &m
+}
+
 // IsSubtype reports whether type k is of, or a direct or indirect subtype of it.
 func (s *Space) IsSubtype(k, of Key) bool {
 	for range MaxTypeDepth {

@@ -35,17 +35,8 @@ func (s *Space) TranslateWithin(start Key, path *ua.RelativePath, budget *int) (
 	if status := n.Check(s.browser, mayBrowse); status != ua.StatusOK {
 		return nil, status
 	}
-	if path == nil || len(path.Elements) == 0 {
-		return nil, ua.StatusBadNothingToDo
-	}
-	if len(path.Elements) > MaxPathElements {
-		return nil, ua.StatusBadQueryTooComplex
-	}
-	for i, e := range path.Elements {
-		last := i == len(path.Elements)-1
-		if e == nil || (e.TargetName == nil || e.TargetName.Name == "") && !last {
-			return nil, ua.StatusBadBrowseNameInvalid
-		}
+	if status := CheckPath(path); status != ua.StatusOK {
+		return nil, status
 	}
 
 	left := min(*budget, MaxPathScan)
@@ -66,6 +57,23 @@ func (s *Space) TranslateWithin(start Key, path *ua.RelativePath, budget *int) (
 		}
 	}
 	return targets, ua.StatusOK
+}
+
+// CheckPath says what is wrong with a path, wherever it starts.
+func CheckPath(path *ua.RelativePath) ua.StatusCode {
+	if path == nil || len(path.Elements) == 0 {
+		return ua.StatusBadNothingToDo
+	}
+	if len(path.Elements) > MaxPathElements {
+		return ua.StatusBadQueryTooComplex
+	}
+	for i, e := range path.Elements {
+		last := i == len(path.Elements)-1
+		if e == nil || (e.TargetName == nil || e.TargetName.Name == "") && !last {
+			return ua.StatusBadBrowseNameInvalid
+		}
+	}
+	return ua.StatusOK
 }
 
 // follow returns the nodes that one element of a path leads to.
