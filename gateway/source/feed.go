@@ -89,7 +89,7 @@ func (f *feed) keep() {
 		case <-f.c.ctx.Done():
 			return
 		case <-ticker.C:
-			f.overdue()
+			f.retry()
 		case <-f.wake:
 		}
 		f.sweep()
@@ -97,7 +97,21 @@ func (f *feed) keep() {
 	}
 }
 
-func (f *feed) overdue() {
+// watch is a goroutine beside keep, so that silence is noticed while that waits for an answer.
+func (f *feed) watch() {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-f.c.ctx.Done():
+			return
+		case <-ticker.C:
+			f.queueCheck()
+		}
+	}
+}
+
+func (f *feed) queueCheck() {
 	if !f.lock() {
 		return
 	}
@@ -106,6 +120,14 @@ func (f *feed) overdue() {
 		f.publishing.checking = true
 		f.o.post(f.check)
 	}
+}
+
+// retry has the failed items made again when that is due. It is keep's, so none is being made.
+func (f *feed) retry() {
+	if !f.lock() {
+		return
+	}
+	defer f.unlock()
 	if time.Since(f.retried) < retryPause+time.Duration(len(f.failed))*retryPerItem {
 		return
 	}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -249,4 +250,27 @@ func TestItemsKeepToTheLimitsOfASmallSource(t *testing.T) {
 	testkit.Eventually(t, "the others get the room that was freed", func() bool { return good.Load() == 32 })
 	s.Unmonitor(all...)
 	testkit.Eventually(t, "no subscription is left", func() bool { return subscriptions(s) == 0 })
+}
+
+func TestSequenceNumbersThatMakeNoSenseEndTheSubscription(t *testing.T) {
+	f := &feed{c: offline(), o: &monitor{}}
+	data := []*ua.ExtensionObject{ua.NewExtensionObject(&ua.DataChangeNotification{})}
+	for _, c := range []struct {
+		due, number, next uint32
+		data              []*ua.ExtensionObject
+		fails             bool
+	}{
+		{due: 9, number: 9, next: 10, data: data},
+		{due: math.MaxUint32, number: math.MaxUint32, next: 1, data: data},
+		{due: 9, number: 9, next: 9},
+		{due: 9, number: 7, next: 9, data: data}, // It came by Republish.
+		{due: 9, number: 8, next: 9, data: data, fails: true},
+		{due: 9, number: 10 + maxGap, next: 9, fails: true},
+		{due: 9, number: 9, next: 10, data: []*ua.ExtensionObject{ua.NewExtensionObject(&ua.StatusChangeNotification{})}, fails: true},
+	} {
+		sub := &subscription{next: c.due, mended: []uint32{7}}
+		if err := f.inOrder(sub, &ua.NotificationMessage{SequenceNumber: c.number, NotificationData: c.data}); (err != nil) != c.fails || sub.next != c.next {
+			t.Errorf("%+v: next is %d, %v", c, sub.next, err)
+		}
+	}
 }

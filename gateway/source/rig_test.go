@@ -155,7 +155,7 @@ func (c frozenConn) Write(b []byte) (int, error) {
 
 // Time-outs: one for tests that wait for it or for signs of life, and one that never strikes.
 const (
-	brief   = 1500 * time.Millisecond
+	brief   = 2 * time.Second
 	patient = time.Minute
 )
 

@@ -160,6 +160,7 @@ func (s *Source) serve(ctx context.Context, c *connection, url string) {
 	s.monitor.attach(f)
 	s.current.Store(c)
 	s.running.Go(f.keep)
+	s.running.Go(f.watch)
 	s.running.Go(c.askForSigns)
 	s.running.Go(c.followNamespaces)
 	s.running.Go(func() {

@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/server"
+	"quorate/opcua/session"
 	"quorate/opcua/space"
 	"quorate/testkit"
 )
@@ -117,4 +121,67 @@ func TestReadKeepsToTheSourcesLimits(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestASourceIsNotUsedBeforeTheGroupHasIndexesForIt(t *testing.T) {
+	t.Parallel()
+	p := startPLC(t, freeAddress(t), server.Limits{}, lineURI)
+	p.set(space.NumericKey(0, id.Server_NamespaceArray), append(slices.Clone(p.uris), "", lineURI))
+	errNoLeader := errors.New("no leader")
+	var led atomic.Bool
+	var changes atomic.Int64
+	s := Open(Config{
+		ID: "plc", URLs: []string{p.url()}, Timeout: patient, Changed: func() { changes.Add(1) },
+		Indexes: func(ctx context.Context, uris []string) ([]uint16, error) {
+			if !led.Load() || !slices.Equal(uris, []string{OwnNamespace("plc"), lineURI}) {
+				return nil, errNoLeader
+			}
+			return groupIndexes(ctx, uris)
+		},
+	})
+	defer s.Close()
+	testkit.Eventually(t, "it says why", func() bool { return errors.Is(s.Status().Err, errNoLeader) && changes.Load() > 0 })
+	before := changes.Load()
+	led.Store(true)
+	testkit.Eventually(t, "it tells of the connection", func() bool { return s.Status().Connected && changes.Load() > before })
+}
+
+func TestARefusedLoginIsNotRepeatedQuickly(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		for refusal, want := range map[ua.StatusCode][2]int64{ua.StatusBadUserAccessDenied: {2, 2}, ua.StatusBadTCPServerTooBusy: {10, 20}} {
+			var attempts atomic.Int64
+			s := Open(Config{URLs: []string{"never dialled"}, Session: func() (session.Options, error) {
+				attempts.Add(1)
+				return session.Options{}, refusal
+			}})
+			time.Sleep(loginPause + time.Second)
+			if s.Close(); attempts.Load() < want[0] || attempts.Load() > want[1] {
+				t.Errorf("%d attempts after %v", attempts.Load(), refusal)
+			}
+		}
+	})
+}
+
+func TestCallsLeaveRoomForSignsOfLifeAndEndWithClose(t *testing.T) {
+	t.Parallel()
+	p := startPLC(t, freeAddress(t), server.Limits{}, lineURI)
+	s := connected(t, patient, p.url())
+	w, c := watch(t, s, "Level", 0), s.current.Load()
+	w.expect(t, lineURI)
+	p.frozen.Store(true)
+	var callers sync.WaitGroup
+	for range session.MaxRequests {
+		callers.Go(func() {
+			if got := read(t, s, line, "Level"); got != noCommunication {
+				t.Error(got)
+			}
+		})
+	}
+	testkit.Eventually(t, "the calls have their places", func() bool { return len(c.calls) == maxCalls })
+	if err := c.session.Send(t.Context(), &ua.ReadRequest{}, func(ua.Response, error) {}); err != nil {
+		t.Error(err)
+	}
+	s.Close()
+	callers.Wait()
+	w.expect(t, noCommunication)
 }
