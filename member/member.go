@@ -61,6 +61,7 @@ type Member struct {
 	gateway *gateway.Gateway
 	sources *sourceFeed
 	login   sourceLogin
+	writes  *gateway.Writes
 
 	// guard acts for this member when it hangs or has died.
 	guard  *guard.Guard
@@ -133,6 +134,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.relay = relay.New(p.raft)
+	m.writes = gateway.NewWrites(p.raft)
 	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
@@ -148,6 +150,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.manager.Store(manager)
+	p.attachWrites(m)
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}
@@ -166,8 +169,8 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Certificate: application.certificate, AllowNone: s.OPCUA.AllowNone, AllowAnonymous: s.OPCUA.AllowAnonymous,
 		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates,
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
-		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL},
-		Metrics:      m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
+		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL}, Writes: m.writes,
+		Metrics: m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
 	})
 	if err != nil {
 		return nil, err

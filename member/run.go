@@ -14,6 +14,7 @@ func (m *Member) start(p *parts) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopManager = cancel
 	m.running.Go(func() { m.trimCache(ctx) })
+	m.running.Go(func() { m.tellLevels(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
@@ -53,6 +54,7 @@ func (m *Member) Stop(ctx context.Context) error {
 	m.stopping.Store(true)
 	m.manager.Load().Resign(ctx) // Before its clients lose their connections, another server is ready for them.
 	errs := []error{named("opcua", m.opcua.Shutdown(ctx))}
+	m.writes.Close()
 	m.gateway.Close()
 	m.page.Close() // Its streams have no end by themselves.
 	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)), named("origins", m.closeOrigins()))

@@ -77,6 +77,8 @@ type ClientConfig struct {
 	TokenLifetime time.Duration
 	// Limits bound the responses.
 	Limits ClientLimits
+	// Wrap is given the new connection, and returns the one that the channel uses. Nil is the same.
+	Wrap func(*net.TCPConn) (net.Conn, error)
 }
 
 // Dial connects to opc.tcp://HOST[:PORT][/PATH] and opens a secure channel. ctx bounds that, and
@@ -94,6 +96,11 @@ func Dial(ctx context.Context, endpointURL string, cfg ClientConfig) (*Client, e
 	nc, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)))
 	if err != nil {
 		return nil, err
+	}
+	if tcp, ok := nc.(*net.TCPConn); ok && cfg.Wrap != nil {
+		if nc, err = cfg.Wrap(tcp); err != nil {
+			return nil, errors.Join(err, tcp.Close())
+		}
 	}
 	if err := c.start(ctx, nc, endpointURL); err != nil {
 		return nil, err

@@ -122,6 +122,8 @@ type Config struct {
 
 	// Gateway has the nodes of the plant's servers. Without it there are none.
 	Gateway *gateway.Gateway
+	// Writes takes the writes and calls for those nodes.
+	Writes server.RemoteWriter
 
 	// Registration names a discovery server to register with, or none.
 	Registration Registration
@@ -224,6 +226,7 @@ func New(cfg Config) (*Endpoint, error) {
 		Space:           e.space,
 		Branch:          cfg.branch(),
 		Remote:          cfg.remote(),
+		RemoteWriter:    cfg.Writes,
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
 		Methods:         e.withPush(e.methods()),

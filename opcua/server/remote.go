@@ -52,6 +52,10 @@ func (v *services) tripFor(s *session, req ua.Request) *trip {
 		return v.translateTrip(s, r)
 	case *ua.HistoryReadRequest:
 		return v.historyTrip(r)
+	case *ua.WriteRequest:
+		return v.writeTrip(s, r)
+	case *ua.CallRequest:
+		return v.callTrip(s, r)
 	}
 	return nil
 }

@@ -49,6 +49,8 @@ type Config struct {
 
 	// Remote is the nodes that other servers hold. Nil is none.
 	Remote Remote
+	// RemoteWriter writes them, and calls their methods. With nil they are unknown to these services.
+	RemoteWriter RemoteWriter
 
 	// Feed gives monitored items the values and events of other servers' nodes. Nil is none.
 	Feed Feed

@@ -124,6 +124,7 @@ func takesAnybody(e *ua.EndpointDescription) bool {
 // channel gives the configuration of the secure channel to an endpoint.
 func (o Options) channel(e *ua.EndpointDescription) (channel.ClientConfig, error) {
 	cfg := o.plainChannel()
+	cfg.Wrap = o.Wrap
 	if !secured(e) {
 		return cfg, nil
 	}

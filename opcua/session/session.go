@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
@@ -81,6 +82,8 @@ type Options struct {
 	TokenLifetime time.Duration
 	// Limits bound the responses; the zero value means the defaults.
 	Limits Limits
+	// Wrap is that of [channel.ClientConfig], for the session's connection and not for discovery.
+	Wrap func(*net.TCPConn) (net.Conn, error)
 }
 
 // Session is an open session. It may be used by many goroutines.
