@@ -20,6 +20,9 @@ func (s *Settings) SetGuard(command []string) { s.guard = command }
 type holder struct {
 	peers  *address.Peers
 	keeper *address.Keeper
+	// farewells is the HOST:PORT at which those of other servers come, and deafen closes it.
+	farewells string
+	deafen    func()
 }
 
 // openAddress makes the keeper of the address, which does nothing until followAddress runs.
@@ -28,6 +31,7 @@ func (p *parts) openAddress(m *Member) error {
 	if !ok {
 		return errors.New("opcua.address: it is no TCP port")
 	}
+	m.holder.farewells = p.settings.Raft.Address
 	m.holder.keeper = address.New(address.Config{
 		Right: func() (time.Duration, uint64) {
 			right := m.manager.Load().Right()
@@ -68,26 +72,43 @@ func (m *Member) followAddress(ctx context.Context) {
 const addressPause = 20 * time.Millisecond
 
 func (m *Member) keepAddress(set *quoratev1.RedundantSet) {
-	h := &m.holder
+	manager, h := m.manager.Load(), &m.holder
 	group := address.Group{
-		Member: m.node.ID(), Dial: m.node.Bulk,
+		Member: m.node.ID(), Farewell: manager.Farewell(), Dial: m.node.Bulk,
 		Admit: func(ctx context.Context) error {
 			return m.node.AnswerMember(ctx, "address", func(node.Caller) error { return nil })
 		},
 	}
+	will := guard.Will{Secret: group.Farewell}
 	for _, server := range set.GetServers() {
 		if record, ok := m.node.Local().State.Member(server.GetMember()); ok && record.GetId() != group.Member {
 			group.Others = append(group.Others, record.GetId())
+			will.Heirs = append(will.Heirs, record.GetRaftAddress())
 		}
 	}
 	h.peers.Join(group)
-	m.guard.Start(guard.Will{})
+	m.guard.Start(will)
+	if h.deafen == nil {
+		var err error
+		if h.deafen, err = guard.Listen(h.farewells, func(secret []byte) {
+			if h.peers.IsFarewell(secret) {
+				manager.Bid(secret)
+			}
+		}); err != nil {
+			h.deafen = func() {}
+			m.logger.Warn("raft.address: its UDP port can't be opened, so this server follows one that dies only when the lease has run out", "error", err)
+		}
+	}
 	// The group has checked it; none is the zero Address.
 	a, _ := address.Parse(set.GetAddress().GetIp(), set.GetAddress().GetInterface())
 	h.keeper.Keep(a)
 }
 
 func (m *Member) restAddress() {
-	m.holder.keeper.Rest()
-	m.guard.Stop()
+	if h := &m.holder; h.deafen != nil {
+		h.keeper.Rest()
+		m.guard.Stop()
+		h.deafen()
+		h.deafen = nil
+	}
 }

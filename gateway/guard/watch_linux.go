@@ -23,6 +23,8 @@ const (
 	// connection end before that, and connects at once, loses its SYN and waits a second for the
 	// next. The new holder ends the wait as soon as it has the address.
 	moveTime = 200 * time.Millisecond
+	// lapseTime is that where the right has run out: the leader adds its margin for clocks.
+	lapseTime = time.Second
 	// maxOrder bounds a message, in bytes.
 	maxOrder = 16 << 10
 )
@@ -58,9 +60,9 @@ func Run(in *os.File, logger *slog.Logger) error {
 		o, fd, err := w.receive(line, text, rights)
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			w.fence()
+			w.fence(lapseTime)
 		case errors.Is(err, io.EOF):
-			if had := w.right.Until != 0; w.fence() && had {
+			if had := w.right.Until != 0; w.fence(moveTime) && had {
 				w.will.send(logger)
 			}
 			return nil
@@ -115,12 +117,12 @@ func (w *watch) obey(o order, fd int) {
 		}
 	case o.End:
 		w.right = order{} // The member has removed the address, and may have it again by now.
-		w.fence()
+		w.fence(moveTime)
 	}
 }
 
 // fence ends all that the member does by its right, and says whether it could.
-func (w *watch) fence() bool {
+func (w *watch) fence(move time.Duration) bool {
 	var clients []int
 	for _, s := range w.sockets {
 		if s.client {
@@ -139,14 +141,14 @@ func (w *watch) fence() bool {
 	}
 	w.right = order{}
 	if len(clients) > 0 {
-		w.letting.Go(func() { letGo(clients) })
+		w.letting.Go(func() { letGo(clients, move) })
 	}
 	return err == nil
 }
 
 // letGo resets the connections of clients that no new holder has reset by then.
-func letGo(clients []int) {
-	time.Sleep(moveTime)
+func letGo(clients []int, move time.Duration) {
+	time.Sleep(move)
 	for _, fd := range clients {
 		// The reset comes from an address that this machine no longer has.
 		_ = unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_TRANSPARENT, 1)
