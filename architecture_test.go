@@ -135,8 +135,9 @@ var arrows = []struct {
 	{"gateway/plant", []string{"opcua/channel", "opcua/nodeset", "opcua/server", "opcua/space"}, "it is a plant's server, which knows nothing of Quorate"},
 	{"gateway/address", []string{"proto"}, "it knows an interface, and the right by a function"},
 	{"gateway/guard", []string{"gateway/address"}, "it has to work when all else of a member doesn't"},
+	{"gateway/blind", []string{"proto", "gateway/testbed"}, "it knows members by their public APIs only"},
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},
-	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
+	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/blind", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"proto", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
