@@ -34,6 +34,8 @@ type Config struct {
 	Member string
 	// Session says how a source is logged in to, and trusted. It is asked at each connect.
 	Session func(*quoratev1.Source) (session.Options, error)
+	// Tunnels, if not nil, serves the sources with through: peer.
+	Tunnels *Tunnels
 	// Indexes returns the group's index for each namespace of a source, and adds those that it lacks.
 	Indexes func(ctx context.Context, set, source string, uris []string) ([]uint16, error)
 	Logger  *slog.Logger // nil means slog.Default
@@ -86,6 +88,9 @@ func New(cfg Config) *Gateway {
 	g := &Gateway{cfg: cfg, subscribers: map[*func()]struct{}{}}
 	g.current.Store(&layout{})
 	g.values = newValues(g)
+	if cfg.Tunnels != nil {
+		cfg.Tunnels.gateway.Store(g)
+	}
 	return g
 }
 
@@ -144,7 +149,7 @@ func (g *Gateway) open(set string, settings *quoratev1.Source) *link {
 		Indexes: func(ctx context.Context, uris []string) ([]uint16, error) {
 			return g.cfg.Indexes(ctx, set, settings.GetId(), uris)
 		},
-		Changed: g.changed, Logger: g.cfg.Logger.With("source", settings.GetId()),
+		Detour: g.detourTo(set, settings), Changed: g.changed, Logger: g.cfg.Logger.With("source", settings.GetId()),
 	})}
 }
 

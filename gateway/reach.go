@@ -12,14 +12,14 @@ import (
 	peerv1 "quorate/proto/quorate/peer/v1"
 )
 
-// Reach says of each source whether this member reaches it, and for how long that has been so. A
-// source is left out until the first attempt to connect has ended.
+// Reach says of each source whether this member reaches it by itself, and for how long that has
+// been so. A source is left out until the first attempt to connect has ended.
 func (g *Gateway) Reach() []*peerv1.SourceReach {
 	var all []*peerv1.SourceReach
 	for _, l := range g.links() {
 		if status := l.Status(); status.URL != "" {
 			all = append(all, &peerv1.SourceReach{
-				Source: l.settings.GetId(), Reached: status.Connected, Age: durationpb.New(time.Since(status.Since)),
+				Source: l.settings.GetId(), Reached: status.Connected && !status.Relayed, Age: durationpb.New(time.Since(status.Since)),
 			})
 		}
 	}

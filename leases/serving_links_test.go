@@ -42,6 +42,17 @@ func TestRenewServing(t *testing.T) {
 	if _, err := g.nodes["m2"].RenewServing(t.Context(), many); !errors.As(err, &e) || e.Kind != node.Invalid {
 		t.Errorf("%d votes: %v", len(many.GetUnreachable()), err)
 	}
+	for field, spoil := range map[string]func(*peerv1.RenewServingRequest){
+		"farewells":     func(r *peerv1.RenewServingRequest) { r.Farewells = make([][]byte, MaxFarewells+1) },
+		"farewell_hash": func(r *peerv1.RenewServingRequest) { r.FarewellHash = []byte("short") },
+		"sources":       func(r *peerv1.RenewServingRequest) { r.Sources = make([]*peerv1.SourceReach, fsm.MaxSources+1) },
+	} {
+		req := wants("m2", 1, false)
+		spoil(req)
+		if _, err := g.nodes["m2"].RenewServing(t.Context(), req); err == nil || !strings.Contains(err.Error(), field+":") {
+			t.Errorf("bad %s: %v", field, err)
+		}
+	}
 	// Each waits for the former Primary, and no longer than until its next question.
 	if _, err := g.member(true).Propose(t.Context(), publishCommandFor("r2", 1, "m2")); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ func (p *parts) openGateway(m *Member, application *application) {
 	m.sources = p.newSourceFeed(m, filepath.Join(p.settings.DataDir, sourcesFile))
 	m.login = sourceLogin{p.settings, application}
 	m.gateway = gateway.New(gateway.Config{
-		Member: p.settings.Member, Logger: p.logger,
+		Member: p.settings.Member, Logger: p.logger, Tunnels: p.tunnels,
 		Session: m.login.options, Indexes: m.sources.indexes,
 		Device: m.device, Changed: m.node.Changed,
 	})

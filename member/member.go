@@ -105,6 +105,7 @@ type parts struct {
 	// checker checks adapters at the URLs that allowed lets it call.
 	checker *devices.Checker
 	allowed *devices.Allowed
+	tunnels *gateway.Tunnels
 }
 
 func (p *parts) close() error {
@@ -135,6 +136,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.relay = relay.New(p.raft)
 	m.writes = gateway.NewWrites(p.raft)
+	p.tunnels = p.newTunnels(m)
 	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err

@@ -26,13 +26,15 @@ func (m *Manager) Subscribe(fn func()) (cancel func()) {
 func (m *Manager) notify() {
 	m.notifying.Lock()
 	level, peers, term := m.Level(), m.probes.version.Load(), m.Right().Term
+	// A right that came and went since the last time may have been used meanwhile.
+	epoch := m.current().epoch
 	before := m.advertised
 	moved := !level.Equal(before)
-	if !moved && peers == m.peersSeen && term == m.termSeen {
+	if !moved && peers == m.peersSeen && term == m.termSeen && epoch == m.epochSeen {
 		m.notifying.Unlock()
 		return
 	}
-	m.advertised, m.peersSeen, m.termSeen = level, peers, term
+	m.advertised, m.peersSeen, m.termSeen, m.epochSeen = level, peers, term, epoch
 	if moved {
 		m.history.note(before, level, m.now())
 	}

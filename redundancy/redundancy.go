@@ -178,6 +178,7 @@ type Manager struct {
 	advertised  Level
 	peersSeen   uint64
 	termSeen    uint64
+	epochSeen   uint64
 	subscribers map[*func()]struct{}
 }
 

@@ -224,6 +224,16 @@ func TestNoPolicyMakesAServerHealthyByItself(t *testing.T) {
 	}
 }
 
+func TestNoSourceIsBelowEveryServerThatWorks(t *testing.T) {
+	for recovering, want := range map[uint32]byte{30: 20, 12: 11, 3: 3} {
+		policies := PoliciesOf(&quoratev1.RedundantSet{Policies: &quoratev1.RedundancyPolicies{Levels: []*quoratev1.BandLevel{{Band: "Recovering", Backup: recovering}}}})
+		l := Evaluate(Inputs{Set: "s", Role: Primary, Lease: Granted, Policies: policies, Lacks: []string{"plc"}})
+		if l.Value != want || l.Band != NoSource || !strings.Contains(l.Reasons[0], "plc") {
+			t.Errorf("where a Recovering Backup has %d: %+v, want %d", recovering, l, want)
+		}
+	}
+}
+
 func TestReasonsNameEverythingThatAppliesLowestFirst(t *testing.T) {
 	for _, c := range []struct {
 		in   Inputs

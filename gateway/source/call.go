@@ -24,14 +24,22 @@ var sessionEnded = []ua.StatusCode{
 
 // Call sends any request, which it does not modify, in the group's indexes both ways. It fails with
 // BadNoCommunication at once while the source is lost, and when it is lost before it has answered.
-// Nothing is sent twice.
+// Nothing is sent twice, and no write or call by a detour.
 func Call[R ua.Response](ctx context.Context, s *Source, request ua.Request) (R, error) {
 	c := s.current.Load()
-	if c == nil {
+	if c == nil || c.relayed && changes(request) {
 		var none R
 		return none, ua.StatusBadNoCommunication
 	}
 	return call[R](ctx, c, request)
+}
+
+func changes(request ua.Request) bool {
+	switch request.(type) {
+	case *ua.WriteRequest, *ua.CallRequest:
+		return true
+	}
+	return false
 }
 
 // StatusOf gives the status for an operation whose Call ended with err.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,7 @@ type connection struct {
 	limits  *Limits
 	calls   chan struct{} // one for each call under way
 	began   time.Time
+	relayed bool
 	heard   atomic.Int64 // when the source last answered, as a time.Duration since began
 	latency atomic.Int64
 	names   namespaces
@@ -42,7 +44,8 @@ type connection struct {
 }
 
 // connect opens a session, and returns it if the source is fit and its namespaces have indexes.
-func (s *Source) connect(ctx context.Context, url string) (*connection, error) {
+// dial is that of a detour, or nil.
+func (s *Source) connect(ctx context.Context, url string, dial func(context.Context) (net.Conn, error)) (*connection, error) {
 	var options session.Options
 	if s.cfg.Session != nil {
 		var err error
@@ -50,6 +53,7 @@ func (s *Source) connect(ctx context.Context, url string) (*connection, error) {
 			return nil, err
 		}
 	}
+	options.Dial = dial
 	options.Name = cmp.Or(options.Name, "Quorate gateway")
 	options.RequestTimeout = cmp.Or(options.RequestTimeout, max(requestTimeout, 2*s.cfg.Timeout))
 	options.SessionTimeout = cmp.Or(options.SessionTimeout, max(session.Timeout, 2*s.cfg.Timeout))
@@ -60,7 +64,7 @@ func (s *Source) connect(ctx context.Context, url string) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{cfg: &s.cfg, session: opened, calls: make(chan struct{}, maxCalls), began: time.Now()}
+	c := &connection{cfg: &s.cfg, session: opened, calls: make(chan struct{}, maxCalls), began: time.Now(), relayed: dial != nil}
 	c.ctx, c.lose = context.WithCancelCause(ctx)
 	c.names.init()
 	c.layouts.reading, c.layouts.types = make(chan struct{}, 1), map[string]*layout{}

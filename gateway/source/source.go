@@ -28,9 +28,10 @@ const (
 )
 
 var (
-	errNotYet = errors.New("not connected yet")
-	errNoURL  = errors.New("the source has no URL")
-	errClosed = errors.New("the source is closed")
+	errNotYet    = errors.New("not connected yet")
+	errNoURL     = errors.New("the source has no URL")
+	errOwnIsBack = errors.New("it is left for the member's own way")
+	errClosed    = errors.New("the source is closed")
 )
 
 // Config says what a source is.
@@ -46,6 +47,8 @@ type Config struct {
 	// first is passed as OwnNamespace(ID). Empty and repeated URIs are left out. A namespace for
 	// which it gives 0 is not shown.
 	Indexes func(ctx context.Context, uris []string) ([]uint16, error)
+	// Detour, if not nil, is asked after each round over the URLs that has failed.
+	Detour func(context.Context) (Detour, bool)
 	// Changed, if not nil, is called when Status has changed in more than Latency and Items.
 	Changed func()
 	Logger  *slog.Logger
@@ -58,7 +61,8 @@ func OwnNamespace(id string) string { return "urn:quorate:source:" + id }
 // Status is how a source is reached.
 type Status struct {
 	Connected   bool
-	Since       time.Time     // when Connected last changed, or the source was opened
+	Relayed     bool          // it is connected, by a detour
+	Since       time.Time     // when its own URLs last began or ceased to work, or the source was opened
 	URL         string        // of the connection, or of the last attempt
 	Err         error         // why it is not connected
 	Latency     time.Duration // of the last sign of life
@@ -128,7 +132,7 @@ func (s *Source) run(ctx context.Context) {
 	}
 	pause, failures := minPause, 0
 	for i := 0; ctx.Err() == nil; i = (i + 1) % len(urls) {
-		c, err := s.connect(ctx, urls[i])
+		c, err := s.connect(ctx, urls[i], nil)
 		if err == nil {
 			began := time.Now()
 			s.serve(ctx, c, urls[i])
@@ -142,8 +146,10 @@ func (s *Source) run(ctx context.Context) {
 		if failures++; failures%len(urls) != 0 {
 			continue
 		}
-		if errors.Is(err, ua.StatusBadUserAccessDenied) || errors.Is(err, ua.StatusBadIdentityTokenRejected) {
+		if refusedLogin(err) {
 			pause = loginPause
+		} else {
+			s.relay(ctx)
 		}
 		select {
 		case <-time.After(pause):
@@ -151,6 +157,10 @@ func (s *Source) run(ctx context.Context) {
 		}
 		pause = min(2*pause, maxPause)
 	}
+}
+
+func refusedLogin(err error) bool {
+	return errors.Is(err, ua.StatusBadUserAccessDenied) || errors.Is(err, ua.StatusBadIdentityTokenRejected)
 }
 
 // serve uses a connection until it is lost.
@@ -179,7 +189,8 @@ func (s *Source) report(ctx context.Context, url string, err error) {
 	s.mu.Lock()
 	old := s.status
 	s.status.Connected, s.status.URL, s.status.Err = err == nil, url, err
-	if old.Connected != (err == nil) {
+	s.status.Relayed = err == nil && s.current.Load().relayed
+	if (old.Connected && !old.Relayed) != (err == nil && !s.status.Relayed) {
 		s.status.Since = time.Now()
 	}
 	if err == nil {
@@ -190,7 +201,7 @@ func (s *Source) report(ctx context.Context, url string, err error) {
 	case ctx.Err() != nil:
 		return
 	case err == nil:
-		s.cfg.Logger.Info("source is connected", "url", url)
+		s.cfg.Logger.Info("source is connected", "url", url, "relayed", s.Status().Relayed)
 	case old.Connected || errors.Is(old.Err, errNotYet):
 		s.cfg.Logger.Warn("source is not reached", "url", url, "error", err)
 	case old.Err.Error() == err.Error():

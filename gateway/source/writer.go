@@ -56,10 +56,10 @@ type Writer struct {
 	end     func()        // closes over
 }
 
-// OpenWriter connects to the server at which the source is reached now.
+// OpenWriter connects to the server at which the source is reached now, but not by a detour.
 func (s *Source) OpenWriter(ctx context.Context, fence Fence) (*Writer, error) {
 	main, status := s.current.Load(), s.Status()
-	if main == nil || !status.Connected {
+	if main == nil || !status.Connected || main.relayed || status.Relayed {
 		return nil, ua.StatusBadNoCommunication
 	}
 	w := &Writer{main: main, fence: fence, slots: make(chan struct{}, MaxWrites), over: make(chan struct{})}

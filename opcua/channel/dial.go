@@ -75,6 +75,8 @@ type ClientConfig struct {
 	RequestTimeout time.Duration
 	// TokenLifetime is what is asked for; 0 means an hour.
 	TokenLifetime time.Duration
+	// Dial, if not nil, makes the connection in place of TCP to the URL's host.
+	Dial func(context.Context) (net.Conn, error)
 	// Limits bound the responses.
 	Limits ClientLimits
 	// Wrap is given the new connection, and returns the one that the channel uses. Nil is the same.
@@ -92,8 +94,12 @@ func Dial(ctx context.Context, endpointURL string, cfg ClientConfig) (*Client, e
 	if err != nil {
 		return nil, err
 	}
-	dialer := net.Dialer{Timeout: c.cfg.RequestTimeout}
-	nc, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)))
+	var nc net.Conn
+	if dialer := (net.Dialer{Timeout: c.cfg.RequestTimeout}); cfg.Dial == nil {
+		nc, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)))
+	} else {
+		nc, err = cfg.Dial(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

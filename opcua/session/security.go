@@ -143,7 +143,7 @@ func (o Options) channel(e *ua.EndpointDescription) (channel.ClientConfig, error
 func (o Options) plainChannel() channel.ClientConfig {
 	return channel.ClientConfig{
 		PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone,
-		RequestTimeout: o.RequestTimeout, TokenLifetime: o.TokenLifetime, Limits: o.Limits,
+		RequestTimeout: o.RequestTimeout, TokenLifetime: o.TokenLifetime, Limits: o.Limits, Dial: o.Dial,
 	}
 }
 

@@ -80,6 +80,8 @@ type Options struct {
 	SessionTimeout time.Duration
 	// TokenLifetime is how long the keys of the channel are asked to last; 0 means an hour.
 	TokenLifetime time.Duration
+	// Dial, if not nil, makes the connections in place of TCP to the URL's host.
+	Dial func(context.Context) (net.Conn, error)
 	// Limits bound the responses; the zero value means the defaults.
 	Limits Limits
 	// Wrap is that of [channel.ClientConfig], for the session's connection and not for discovery.
