@@ -25,7 +25,7 @@ func TestPlanShowsWhoStandsInForAPrimaryInMaintenance(t *testing.T) {
 			t.Errorf("in a set without sources the Backup has %d", level)
 		}
 		set.Sources = []*quoratev1.Source{{Id: "plc", Urls: []string{"opc.tcp://plc:4840"}}}
-		planned, err := planRollouts(r.state, &logv1.PublishTopology{ExpectedGeneration: 1, Topology: only(set)})
+		planned, err := planRollouts(r.state, &logv1.PublishTopology{ExpectedGeneration: 1, Topology: s.publishOf(only(set)).GetTopology()})
 		if err != nil {
 			t.Fatal(err)
 		}
