@@ -134,6 +134,7 @@ var arrows = []struct {
 	{"gateway/source", []string{"opcua/session", "opcua/wire"}, "it knows one source, and nothing of the group"},
 	{"gateway/plant", []string{"opcua/channel", "opcua/nodeset", "opcua/server", "opcua/space"}, "it is a plant's server, which knows nothing of Quorate"},
 	{"gateway/address", []string{"proto"}, "it knows an interface, and the right by a function"},
+	{"gateway/mirror", []string{"proto", "opcua/server"}, "it carries bytes between members, and knows no source"},
 	{"gateway/guard", []string{"gateway/address"}, "it has to work when all else of a member doesn't"},
 	{"gateway/blind", []string{"proto", "gateway/testbed"}, "it knows members by their public APIs only"},
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},

@@ -23,6 +23,7 @@ import (
 	"quorate/gateway"
 	"quorate/gateway/address"
 	"quorate/gateway/guard"
+	"quorate/gateway/mirror"
 	"quorate/leases"
 	"quorate/node"
 	"quorate/opcua/endpoint"
@@ -59,6 +60,7 @@ type Member struct {
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
+	mirror  *mirror.Carrier
 	sources *sourceFeed
 	login   sourceLogin
 	writes  *gateway.Writes
@@ -137,6 +139,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.relay = relay.New(p.raft)
 	m.writes = gateway.NewWrites(p.raft)
 	p.tunnels = p.newTunnels(m)
+	p.newMirror(m)
 	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
@@ -169,7 +172,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.opcua, err = endpoint.New(endpoint.Config{
 		Member: s.Member, ApplicationURI: s.OPCUA.ApplicationURI, Group: endpoint.GroupOf(m.node.Node), Redundancy: manager,
 		Certificate: application.certificate, AllowNone: s.OPCUA.AllowNone, AllowAnonymous: s.OPCUA.AllowAnonymous,
-		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates,
+		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates, Mirror: m.mirror.Mirror(),
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
 		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL}, Writes: m.writes,
 		Metrics: m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
@@ -178,6 +181,9 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	p.undo = append(p.undo, func() error { return m.opcua.Shutdown(context.Background()) })
+	if err := m.measureMirror(); err != nil {
+		return nil, err
+	}
 	return m, p.openAddress(m)
 }
 

@@ -19,6 +19,7 @@ func (m *Member) start(p *parts) {
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
 	m.running.Go(func() { m.followAddress(ctx) })
+	m.running.Go(func() { m.mirror.Run(ctx) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },

@@ -124,6 +124,8 @@ type Config struct {
 	Gateway *gateway.Gateway
 	// Writes takes the writes and calls for those nodes.
 	Writes server.RemoteWriter
+	// Mirror keeps the subscriptions to those nodes at the set's other servers. It may be nil.
+	Mirror *server.Mirror
 
 	// Registration names a discovery server to register with, or none.
 	Registration Registration
@@ -227,6 +229,7 @@ func New(cfg Config) (*Endpoint, error) {
 		Branch:          cfg.branch(),
 		Remote:          cfg.remote(),
 		RemoteWriter:    cfg.Writes,
+		Mirror:          cfg.Mirror,
 		Offers:          cfg.offers(),
 		Certificate:     cfg.Certificate,
 		Methods:         e.withPush(e.methods()),

@@ -45,12 +45,12 @@ func (r *registry) all() []*subscription {
 	return list
 }
 
-// diagnose describes the subscription, or gives nil if it has ended. One that has outlived its
-// session has a null SessionId.
+// diagnose describes the subscription, or gives nil if it has ended or is a shadow. One that has
+// outlived its session has a null SessionId.
 func (s *subscription) diagnose() *ua.SubscriptionDiagnosticsDataType {
 	p := s.lock()
 	defer p.mu.Unlock()
-	if s.ended {
+	if s.ended || s.isShadow() {
 		return nil
 	}
 	r := &s.record

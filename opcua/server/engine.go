@@ -44,7 +44,8 @@ type engine struct {
 	wall      func() time.Time // for timestamps only
 	schedule  *schedule
 	hub       *hub
-	feed      Feed // may be nil
+	feed      Feed    // may be nil
+	mirror    *Mirror // may be nil
 	registry  *registry
 	listeners listeners
 
@@ -68,7 +69,7 @@ func newEngine(sp *space.Space, limits Limits, wall func() time.Time) *engine {
 	e.hub = &hub{engine: e, watches: make(map[watchKey]*watch)}
 	e.listeners.items = make(map[*item]struct{})
 	e.listeners.auditors = make(map[*item]struct{})
-	e.registry = &registry{limits: &e.limits, subs: make(map[uint32]*subscription)}
+	e.registry = &registry{limits: &e.limits, subs: make(map[uint32]*subscription), shadows: make(map[*subscription]struct{})}
 	return e
 }
 

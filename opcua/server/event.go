@@ -168,6 +168,15 @@ func (it *item) tell(h *happening) {
 		return
 	}
 	s.toldAudit = s.toldAudit || h.audit
+	if (s.shadowed || it.trail != nil) && it.trailsEvent(h) {
+		return
+	}
+	it.enqueueEvent(h)
+}
+
+// enqueueEvent is the end of tell. sub.queueMu is held.
+func (it *item) enqueueEvent(h *happening) {
+	s := it.sub
 	if it.happenings.push(h, it.queue.size, it.queue.discardOldest) {
 		s.engine.counts.lostEvents.Add(1)
 		s.record.lostEvents++

@@ -8,9 +8,11 @@ import (
 
 // item is a monitored item of a subscription (Part 4 §5.13.1).
 type item struct {
-	id   uint32 // never 0, and never that of another item of this server
+	id   uint32 // never 0, and never that of another item that this server made, or of its subscription
 	sub  *subscription
 	read watchKey // what is watched; under sub.owner.mu
+
+	asked *ua.ExtensionObject // the filter, for shadows; under sub.owner.mu
 
 	watch *watch // under hub.mu; nil while the item is disabled
 	left  bool   // under hub.mu
@@ -37,6 +39,11 @@ type item struct {
 	happenings eventQueue
 	waiting    bool // is in sub.waiting
 
+	// Of subscriptions that are mirrored; under sub.queueMu too.
+	told  *ua.DataValue // the last value that was sent
+	trail *trail
+	marks int // how many of the next values are sent with the overflow bit
+
 	// Of SetTriggering (Part 4 §5.13.1.6); under sub.queueMu too.
 	links    map[*item]struct{} // items that this one triggers
 	linkedBy map[*item]struct{} // items that trigger this one
@@ -52,6 +59,16 @@ func (it *item) push(dv *ua.DataValue) {
 	if it.mode == ua.MonitoringModeDisabled {
 		return
 	}
+	if s.shadowed || it.trail != nil {
+		it.trails(dv)
+		return
+	}
+	it.enqueue(dv)
+}
+
+// enqueue is the end of push. sub.queueMu is held.
+func (it *item) enqueue(dv *ua.DataValue) {
+	s := it.sub
 	if it.queue.push(dv) {
 		s.engine.counts.lostValues.Add(1)
 		s.record.lostValues++
@@ -98,6 +115,7 @@ func (s *subscription) refresh() {
 // drained is what one message has: values, and events with the items that they are for.
 type drained struct {
 	values []*ua.MonitoredItemNotification
+	items  []uint32 // those of values, where the subscription is mirrored
 	events []toldEvent
 }
 
@@ -106,6 +124,7 @@ type toldEvent struct {
 	event  *happening
 	filter *eventFilter
 	handle uint32
+	item   uint32
 }
 
 // draft is a message with what it points to, in one block. There is room for one value, which nearly all messages have.
@@ -146,10 +165,15 @@ func (s *subscription) drain(limit int, m *draft) (d drained, more bool) {
 		for ; n > 0 && it.due() > 0; n-- {
 			it.released = max(it.released-1, 0)
 			if it.hears {
-				d.events = append(d.events, toldEvent{it.happenings.pop(it.queue.discardOldest), it.events, it.handle})
+				d.events = append(d.events, toldEvent{it.happenings.pop(it.queue.discardOldest), it.events, it.handle, it.id})
 				continue
 			}
-			block[len(d.values)] = ua.MonitoredItemNotification{ClientHandle: it.handle, Value: it.queue.pop()}
+			if it.told = it.queue.pop(); s.copy != nil {
+				if d.items = append(d.items, it.id); it.marks > 0 || s.marking {
+					it.told, it.marks = overflown(it.told), max(it.marks-1, 0)
+				}
+			}
+			block[len(d.values)] = ua.MonitoredItemNotification{ClientHandle: it.handle, Value: it.told}
 			d.values = append(d.values, &block[len(d.values)])
 		}
 		if it.due() > 0 {

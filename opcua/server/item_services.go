@@ -25,8 +25,7 @@ func (p *publisher) createItems(r *ua.CreateMonitoredItemsRequest, offered offer
 	if s == nil {
 		return nil, ua.StatusBadSubscriptionIDInvalid
 	}
-	for int(e.items.Load())+len(r.ItemsToCreate) > e.limits.MaxMonitoredItems && e.registry.evictOldest() {
-	}
+	p.makeRoom(r.ItemsToCreate)
 	block := make([]ua.MonitoredItemCreateResult, len(r.ItemsToCreate))
 	results := make([]*ua.MonitoredItemCreateResult, len(block))
 	watches := joined{}
@@ -73,6 +72,7 @@ func (e *engine) newItem(s *subscription, c *ua.MonitoredItemCreateRequest, ts u
 		mode:   c.MonitoringMode,
 		queue:  valueQueue{size: int(min(params.QueueSize, math.MaxInt32)), discardOldest: params.DiscardOldest},
 	}
+	it.keepFilter(params.Filter)
 	if e.isRemote(key.node) {
 		return it, nil, e.newRemoteItem(it, key, params, publishing)
 	}
@@ -119,12 +119,15 @@ func (p *publisher) add(it *item) ua.MonitoredItemCreateResult {
 		e.items.Add(-1)
 		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
 	}
-	if it.id = e.itemIDs.next(); it.id == 0 {
-		e.forget(it)
-		return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
+	for it.id == 0 || s.items[it.id] != nil { // That of a shadow has its id, which another server gave.
+		if it.id = e.itemIDs.next(); it.id == 0 {
+			e.forget(it)
+			return ua.MonitoredItemCreateResult{StatusCode: ua.StatusBadTooManyMonitoredItems}
+		}
 	}
 	it.queue.size = e.takeQueue(it, it.queue.size)
 	s.items[it.id] = it
+	s.touch(it)
 	return ua.MonitoredItemCreateResult{
 		MonitoredItemID:         it.id,
 		RevisedSamplingInterval: milliseconds(it.read.interval),
@@ -186,6 +189,8 @@ func (s *subscription) modify(it *item, params *ua.MonitoringParameters, ts ua.T
 	if status != ua.StatusOK {
 		return status, result
 	}
+	it.keepFilter(params.Filter)
+	s.touch(it)
 	e.returnQueue(it)
 	size := e.takeQueue(it, int(min(params.QueueSize, math.MaxInt32)))
 	s.queueMu.Lock()
@@ -243,10 +248,11 @@ func (p *publisher) setMode(r *ua.SetMonitoringModeRequest) (ua.Response, ua.Sta
 
 func (s *subscription) setMode(it *item, mode ua.MonitoringMode, watches joined) {
 	hub := s.engine.hub
+	s.touch(it)
 	s.queueMu.Lock()
 	it.mode, it.released = mode, 0
 	if mode == ua.MonitoringModeDisabled {
-		it.happenings = eventQueue{}
+		it.happenings, it.told, it.trail = eventQueue{}, nil, nil
 		it.queue.clear() // Part 4 §5.13.1.3: disabling deletes what is queued.
 	}
 	it.enlist()
@@ -271,20 +277,24 @@ func (p *publisher) deleteItems(r *ua.DeleteMonitoredItemsRequest) (ua.Response,
 		return nil, ua.StatusBadSubscriptionIDInvalid
 	}
 	s.alive()
-	results := each(r.MonitoredItemIDs, s.items, ua.StatusBadMonitoredItemIDInvalid, func(it *item) {
-		delete(s.items, it.id)
-		s.setMode(it, ua.MonitoringModeDisabled, nil)
-		s.queueMu.Lock()
-		it.unlinkAll()
-		s.queueMu.Unlock()
-		e.hub.leave(it, true)
-		e.returnQueue(it)
-		e.forget(it)
-	})
+	results := each(r.MonitoredItemIDs, s.items, ua.StatusBadMonitoredItemIDInvalid, s.deleteItem)
 	s.queueMu.Lock()
 	s.prune()
 	s.queueMu.Unlock()
 	return &ua.DeleteMonitoredItemsResponse{Results: results}, ua.StatusOK
+}
+
+// deleteItem ends one item. owner.mu is held.
+func (s *subscription) deleteItem(it *item) {
+	e := s.engine
+	delete(s.items, it.id)
+	s.setMode(it, ua.MonitoringModeDisabled, nil)
+	s.queueMu.Lock()
+	it.unlinkAll()
+	s.queueMu.Unlock()
+	e.hub.leave(it, true)
+	e.returnQueue(it)
+	e.forget(it)
 }
 
 // subscription returns a subscription and its publishing interval, or nil.

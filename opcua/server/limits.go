@@ -22,6 +22,9 @@ type Limits struct {
 	// subscriptions and items of sessions that are there.
 	MaxDetachedSubscriptions int
 
+	// MaxShadows bounds the shadows of other servers' subscriptions. They count against the limits above too, and make room likewise.
+	MaxShadows int
+
 	// MaxSamplesPerSecond bounds what sampling costs, over all values that are sampled. What would be more is revised to
 	// intervals that are ten times as long, or a hundred times, and so on.
 	MaxSamplesPerSecond int
@@ -86,6 +89,7 @@ var DefaultLimits = Limits{
 	MaxTriggeringLinks: 200_000,
 
 	MaxDetachedSubscriptions: 1000,
+	MaxShadows:               4000,
 
 	MaxSamplesPerSecond: 20_000,
 	MaxSignatures:       1,

@@ -57,6 +57,7 @@ func (p *publisher) userChanged() {
 // another role is dropped.
 func (s *subscription) followRole() {
 	s.followAuditor()
+	s.touch(nil)
 	watches := joined{}
 	owner := s.owner.Load().session
 	for _, it := range s.items {

@@ -54,6 +54,8 @@ type Config struct {
 
 	// Feed gives monitored items the values and events of other servers' nodes. Nil is none.
 	Feed Feed
+	// Mirror keeps the subscriptions that have such items at other servers too. Nil is none.
+	Mirror *Mirror
 
 	// Offers, Certificate, Verify and Conceal are as in channel.Config.
 	Offers      []channel.SecurityOffer

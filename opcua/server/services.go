@@ -47,6 +47,7 @@ func newServices(cfg Config, limits Limits) *services {
 	v.engine.feed = cfg.Feed
 	v.sessions = newSessions(&v.limits)
 	v.ctx, v.stop = context.WithCancel(context.Background())
+	cfg.Mirror.attach(v)
 	v.methods = v.allMethods()
 	v.refusals.timer = timer{order: orderExpire, fire: v.sumRefusals}
 	v.errands.turn = make(chan struct{}, 1)

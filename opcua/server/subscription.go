@@ -10,7 +10,7 @@ import (
 )
 
 // subscription is a subscription and its state machine (Part 4 §5.14.1.2). It lives on the timers of the schedule and has no
-// goroutine. All fields but the last group are under the lock of their owner, which lock takes.
+// goroutine. All fields but the last two groups are under the lock of their owner, which lock takes.
 type subscription struct {
 	id     uint32
 	engine *engine
@@ -35,10 +35,15 @@ type subscription struct {
 	sent          []*ua.NotificationMessage // that are not acknowledged, oldest first
 	items         map[uint32]*item
 	record        subscriptionRecord
+	copy          *mirrored // nil unless other servers have it too
+
+	applying sync.Mutex // keeps a transfer out of a shadow's change; taken before the owner's lock
 
 	queueMu   sync.Mutex // a leaf, held for moments only: whoever changes a value takes it
 	waiting   []*item    // those that have values to report
 	toldAudit bool       // an audit event may be in a queue, or in sent
+	shadowed  bool       // it is a shadow: what comes goes to the items' trails
+	marking   bool       // the client may have what is sent, which is marked for it
 }
 
 // lock locks the owner, and returns it.
@@ -59,6 +64,13 @@ func (s *subscription) cycle(now time.Duration) {
 	defer p.mu.Unlock()
 	if s.ended || now < s.next {
 		return
+	}
+	if s.isShadow() {
+		s.linger(now)
+		return
+	}
+	if s.copy != nil && s.copy.settle != 0 && now >= s.copy.settle {
+		s.settled()
 	}
 	s.next = after(s.next, s.interval, now)
 	p.dropTimedOut(now)
@@ -92,31 +104,40 @@ func (s *subscription) cycle(now time.Duration) {
 
 // message makes the next message: values if there are some, else a keep-alive, which has the sequence number of the
 // message after it (Part 4 §5.14.1.1). more reports whether values are left for another message.
+// msg is nil while the message waits for other servers.
 func (s *subscription) message(now time.Time) (msg *ua.NotificationMessage, more bool) {
+	if s.copy != nil {
+		return s.mirroredMessage(now)
+	}
+	if msg, _, more = s.compose(now); len(msg.NotificationData) > 0 {
+		s.remember(msg)
+	}
+	return msg, more
+}
+
+// compose takes what is due from the queues, and makes a message of it.
+func (s *subscription) compose(now time.Time) (msg *ua.NotificationMessage, d drained, more bool) {
 	s.keepAliveLeft = s.keepAlive
 	s.record.published++
 	m := &draft{message: ua.NotificationMessage{SequenceNumber: s.sequence, PublishTime: now}}
 	msg = &m.message
 	if !s.enabled {
-		return msg, false
+		return msg, d, false
 	}
 	s.refresh()
-	d, more := s.drain(s.limit, m)
+	d, more = s.drain(s.limit, m)
 	msg.NotificationData = d.notifications(s.engine, m)
 	if len(msg.NotificationData) == 0 {
-		return msg, false
+		return msg, d, false
 	}
 	s.record.values += uint32(len(d.values))
 	s.record.events += uint32(len(d.events))
-	s.remember(msg)
-	return msg, more
+	return msg, d, more
 }
 
-// remember keeps a message for Republish and takes its sequence number, which wraps around to 1.
+// remember keeps a message for Republish and takes its sequence number.
 func (s *subscription) remember(msg *ua.NotificationMessage) {
-	if s.sequence++; s.sequence == 0 {
-		s.sequence = 1
-	}
+	s.sequence = following(s.sequence)
 	if len(s.sent) == s.engine.limits.MaxUnacknowledged {
 		s.sent = slices.Delete(s.sent, 0, 1)
 		s.record.discarded++
@@ -126,11 +147,17 @@ func (s *subscription) remember(msg *ua.NotificationMessage) {
 
 // acknowledge forgets a message.
 func (s *subscription) acknowledge(sequence uint32) ua.StatusCode {
+	if s.copy != nil && s.copy.arrival != nil {
+		s.expects(following(sequence))
+	}
 	i := s.find(sequence)
 	if i < 0 {
 		return ua.StatusBadSequenceNumberUnknown
 	}
 	s.sent = slices.Delete(s.sent, i, i+1)
+	if s.isOriginal() {
+		s.tellPeers(&record{Kind: recordAcks, Numbers: []uint32{sequence}}, nil)
+	}
 	return ua.StatusOK
 }
 

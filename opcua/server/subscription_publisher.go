@@ -20,6 +20,8 @@ type publisher struct {
 	number  uint64       // by this two publishers are locked in order
 	held    atomic.Int32 // len(subs), for who may not take mu
 
+	shadowing bool // it has one shadow, and no client; never changes
+
 	mu     sync.Mutex
 	closed bool // the session is: nothing more is parked
 	subs   map[uint32]*subscription
@@ -112,6 +114,10 @@ func (p *publisher) serveLate() {
 		msg, more := s.message(now)
 		if s.late = more; more {
 			p.late = append(p.late, s) // Behind its equals.
+		}
+		if msg == nil {
+			s.late = true // Until reconsider brings it back.
+			continue
 		}
 		a.response.SubscriptionID, a.response.NotificationMessage, a.response.MoreNotifications = s.id, msg, more
 		a.response.AvailableSequenceNumbers = s.available(a.number[:0])
@@ -245,6 +251,9 @@ func (p *publisher) end(s *subscription) {
 	e := p.engine
 	s.ended = true
 	e.schedule.stop(&s.timer)
+	if s.isOriginal() {
+		s.unmirror()
+	}
 	e.registry.remove(s)
 	e.diagnostics.moveInterval(s.interval, 0)
 	p.disown(s)

@@ -19,28 +19,27 @@ func (p *publisher) createSubscription(r *ua.CreateSubscriptionRequest) (ua.Resp
 	if len(p.subs) >= e.limits.MaxSubscriptionsPerSession || !take(&e.subscriptions, 1, e.limits.MaxSubscriptions) {
 		return nil, ua.StatusBadTooManySubscriptions
 	}
-	id := e.subscriptionIDs.next()
-	if id == 0 {
-		e.subscriptions.Add(-1)
-		return nil, ua.StatusBadTooManySubscriptions
-	}
 	s := &subscription{
-		id:       id,
 		engine:   e,
 		enabled:  r.PublishingEnabled,
 		sequence: 1,
 		items:    make(map[uint32]*item),
 	}
 	s.owner.Store(p)
+	for added := false; !added; added = e.registry.add(s, false) { // Another server may have given the id.
+		if s.id = e.subscriptionIDs.next(); s.id == 0 {
+			e.subscriptions.Add(-1)
+			return nil, ua.StatusBadTooManySubscriptions
+		}
+	}
 	s.timer = timer{order: orderPublish, fire: s.cycle}
 	s.revise(r.RequestedPublishingInterval, r.RequestedLifetimeCount, r.RequestedMaxKeepAliveCount, r.MaxNotificationsPerPublish, r.Priority)
 	s.keepAliveLeft = 1 // The first cycle sends something, so that the client knows that the subscription works.
-	p.subs[id] = s
+	p.subs[s.id] = s
 	p.held.Add(1)
-	e.registry.add(s)
 	e.diagnostics.subscriptions.Add(1)
 	return &ua.CreateSubscriptionResponse{
-		SubscriptionID:            id,
+		SubscriptionID:            s.id,
 		RevisedPublishingInterval: milliseconds(s.interval),
 		RevisedLifetimeCount:      s.lifetime,
 		RevisedMaxKeepAliveCount:  s.keepAlive,
@@ -79,6 +78,7 @@ func (p *publisher) modifySubscription(r *ua.ModifySubscriptionRequest) (ua.Resp
 	}
 	s.revise(r.RequestedPublishingInterval, r.RequestedLifetimeCount, r.RequestedMaxKeepAliveCount, r.MaxNotificationsPerPublish, r.Priority)
 	s.record.modified++
+	s.touch(nil)
 	return &ua.ModifySubscriptionResponse{
 		RevisedPublishingInterval: milliseconds(s.interval),
 		RevisedLifetimeCount:      s.lifetime,
@@ -96,6 +96,7 @@ func (p *publisher) setPublishingMode(r *ua.SetPublishingModeRequest) (ua.Respon
 	results := each(r.SubscriptionIDs, p.subs, ua.StatusBadSubscriptionIDInvalid, func(s *subscription) {
 		s.enabled = r.PublishingEnabled
 		s.record.switched(s.enabled)
+		s.touch(nil)
 		s.alive()
 	})
 	return &ua.SetPublishingModeResponse{Results: results}, ua.StatusOK
@@ -123,6 +124,12 @@ func (p *publisher) republish(r *ua.RepublishRequest) (ua.Response, ua.StatusCod
 	}
 	s.alive()
 	s.record.republishRequests++
+	if s.copy != nil && s.copy.arrival != nil {
+		if msg := s.recovered(r.RetransmitSequenceNumber); msg != nil {
+			s.record.republished++
+			return &ua.RepublishResponse{NotificationMessage: msg}, ua.StatusOK
+		}
+	}
 	i := s.find(r.RetransmitSequenceNumber)
 	if i < 0 {
 		return nil, ua.StatusBadMessageNotAvailable

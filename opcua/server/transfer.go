@@ -14,6 +14,7 @@ type registry struct {
 	mu       sync.Mutex
 	subs     map[uint32]*subscription
 	detached []detached // that which was detached first comes first
+	shadows  map[*subscription]struct{}
 }
 
 // detached is a subscription whose session is closed. It waits for its lifetime to end, or for another session to take it.
@@ -22,10 +23,17 @@ type detached struct {
 	client string // by what its client is counted
 }
 
-func (r *registry) add(s *subscription) {
+// add reports false if the id is taken, or there are too many shadows for one more.
+func (r *registry) add(s *subscription, shadow bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.subs[s.id] = s
+	if r.subs[s.id] != nil || shadow && len(r.shadows) >= r.limits.MaxShadows {
+		return false
+	}
+	if r.subs[s.id] = s; shadow {
+		r.shadows[s] = struct{}{}
+	}
+	return true
 }
 
 func (r *registry) countDetached() int {
@@ -56,6 +64,7 @@ func (r *registry) taken(s *subscription) {
 }
 
 func (r *registry) attach(s *subscription) {
+	delete(r.shadows, s)
 	r.detached = slices.DeleteFunc(r.detached, func(d detached) bool { return d.sub == s })
 }
 
@@ -85,13 +94,13 @@ func (r *registry) detach(s *subscription, client string) (evicted []*subscripti
 	return evicted
 }
 
-// evictOldest ends the subscription that has been without a session for the longest time, and reports whether there was one:
-// whoever is there comes before those who may come back.
+// evictOldest ends the subscription that has been without a session for the longest time, or else a shadow, and
+// reports whether there was one: whoever is there comes before those who may come back.
 func (r *registry) evictOldest() bool {
 	r.mu.Lock()
 	if len(r.detached) == 0 {
 		r.mu.Unlock()
-		return false
+		return r.evictShadow()
 	}
 	s := r.detached[0].sub
 	r.detached = slices.Delete(r.detached, 0, 1)
@@ -133,6 +142,8 @@ func (p *publisher) transfer(r *ua.TransferSubscriptionsRequest) (ua.Response, u
 
 // take moves a subscription from its owner to p.
 func (p *publisher) take(s *subscription, initialValues bool, result *ua.TransferResult) ua.StatusCode {
+	s.applying.Lock()
+	defer s.applying.Unlock()
 	from := p.lockWith(s)
 	defer p.mu.Unlock()
 	s.record.transferRequests++
@@ -145,7 +156,7 @@ func (p *publisher) take(s *subscription, initialValues bool, result *ua.Transfe
 		return ua.StatusBadSubscriptionIDInvalid
 	case p.closed:
 		return ua.StatusBadSessionClosed
-	case !sameUser(from.session, p.session):
+	case !sameUser(from.session, p.session), from.shadowing && from.session.application != p.session.application:
 		return ua.StatusBadUserAccessDenied
 	case len(p.subs) >= p.engine.limits.MaxSubscriptionsPerSession:
 		return ua.StatusBadTooManySubscriptions
@@ -163,7 +174,9 @@ func (p *publisher) take(s *subscription, initialValues bool, result *ua.Transfe
 	s.alive()
 	s.keepAliveLeft = 1 // The first cycle sends something, as that of a new subscription does.
 	result.AvailableSequenceNumbers = s.available(nil)
-	if initialValues {
+	if s.copy != nil {
+		s.moved(initialValues)
+	} else if initialValues {
 		s.resend()
 	}
 	return ua.StatusOK

@@ -21,6 +21,7 @@ func (p *publisher) setTriggering(r *ua.SetTriggeringRequest) (ua.Response, ua.S
 	if it == nil {
 		return nil, ua.StatusBadMonitoredItemIDInvalid
 	}
+	s.touch(it)
 	s.queueMu.Lock()
 	defer s.queueMu.Unlock()
 	resp := &ua.SetTriggeringResponse{
