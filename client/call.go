@@ -42,7 +42,7 @@ const (
 	renewal
 	// report is a change without request id that says how things are, so that it may be sent again.
 	report
-	// files is a read of the tree over the origins, which each member answers for itself.
+	// files is a read of the tree over the origins, or of sources: any member answers, and may take long.
 	files
 )
 
@@ -60,6 +60,9 @@ func kindOf(method string, request any) kind {
 		return read
 	}
 	if strings.HasPrefix(method, "/"+quoratev1.FileService_ServiceDesc.ServiceName+"/") {
+		return files
+	}
+	if _, lists := request.(*quoratev1.ListSourcesRequest); !lists && strings.HasPrefix(method, "/"+quoratev1.SourceService_ServiceDesc.ServiceName+"/") {
 		return files
 	}
 	switch request.(type) {
@@ -195,6 +198,9 @@ func (a *attempts) send(ctx context.Context, e *endpoint, method string, request
 		defer cancel()
 	}
 	if err := checkKnowsOrigins(ctx, e, request); err != nil {
+		return err
+	}
+	if err := checkKnowsSources(ctx, e, request); err != nil {
 		return err
 	}
 	return e.conn.Invoke(ctx, method, request, reply, opts...)

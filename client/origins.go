@@ -37,14 +37,14 @@ func checkKnowsOrigins(ctx context.Context, e *endpoint, request any) error {
 	case codes.NotFound:
 		return nil
 	case codes.Unimplemented:
-		return errTooOldForOrigins(e.address)
+		return errTooOld(e.address, "origins and subtrees")
 	}
 	return err
 }
 
-// errTooOldForOrigins is what the member would answer if it knew.
-func errTooOldForOrigins(address string) error {
-	st := status.New(codes.Unimplemented, "the member at "+address+" knows no origins and subtrees: upgrade all members first")
+// errTooOld is what the member would answer if it knew.
+func errTooOld(address, what string) error {
+	st := status.New(codes.Unimplemented, "the member at "+address+" knows no "+what+": upgrade all members first")
 	if detailed, err := st.WithDetails(&errdetails.ErrorInfo{Domain: "quorate", Reason: ReasonNotYetSupported}); err == nil {
 		st = detailed
 	}

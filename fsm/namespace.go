@@ -37,7 +37,7 @@ const namespaceSection = 26
 
 var namespaceResource = resource{
 	name:     "namespace",
-	commands: []command{ownCommand(GatewayVersion, (*application).addNamespaces)},
+	commands: []command{ownCommand(GatewayVersion, (*application).addNamespaces), ownCommand(GatewayVersion, (*application).reportDrift)},
 	records: []record{recordOf(
 		func(s *State, put func(*quoratev1.Namespace)) {
 			for _, row := range s.namespaces {
@@ -102,8 +102,7 @@ func ValidNamespace(uri string) bool { return len(uri) <= MaxURLBytes && printab
 func (a *application) addNamespaces(c *logv1.AddNamespaces) (*logv1.Outcome, *Refusal) {
 	topology := a.CurrentGeneration().GetTopology()
 	if FindSource(FindSet(topology, c.GetSet()), c.GetSource()) == nil {
-		return nil, refuse(logv1.Kind_KIND_NOT_FOUND, ReasonUnknownSource, "source",
-			"the current topology has no source %s in set %s", quote(c.GetSource()), quote(c.GetSet()))
+		return nil, UnknownSource(c.GetSet(), c.GetSource())
 	}
 	table, known := slices.Clone(a.namespaces), a.namespaces.of(c.GetSet(), c.GetSource())
 	for i, uri := range c.GetUris() {

@@ -236,7 +236,7 @@ func (a *application) loseApply(key leaseKey, outcome string) {
 func (a *application) resumeApply(c *logv1.ResumeApply) (*logv1.Outcome, *Refusal) {
 	before, ok := a.Rollout(c.GetSet())
 	if !ok {
-		return nil, unknownSet(c.GetSet())
+		return nil, UnknownSet(c.GetSet())
 	}
 	if before.GetState() != rolloutStopped {
 		return nil, refuse(logv1.Kind_KIND_PRECONDITION, ReasonApplyNotStopped, "set", "the roll-out of set %s is not stopped", c.GetSet())
@@ -261,7 +261,8 @@ func withoutOutput(r *quoratev1.Rollout) *quoratev1.Rollout {
 	return r
 }
 
-func unknownSet(set string) *Refusal {
+// UnknownSet is the refusal of a set that the current topology lacks.
+func UnknownSet(set string) *Refusal {
 	return refuse(logv1.Kind_KIND_NOT_FOUND, ReasonUnknownSet, "set", "no set of the current topology is called %s", quote(set))
 }
 

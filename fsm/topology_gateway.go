@@ -29,6 +29,27 @@ func FindSource(set *quoratev1.RedundantSet, id string) *quoratev1.Source {
 	return nil
 }
 
+// UnknownSource is the refusal of a source that a set lacks, or all sets if that is empty.
+func UnknownSource(set, source string) *Refusal {
+	if set != "" {
+		set = " in set " + quote(set)
+	}
+	return refuse(logv1.Kind_KIND_NOT_FOUND, ReasonUnknownSource, "source", "the current topology has no source %s%s", quote(source), set)
+}
+
+// reportDrift tells of it by an event. Nothing is kept: the server that compares knows what it said.
+func (a *application) reportDrift(c *logv1.ReportDrift) (*logv1.Outcome, *Refusal) {
+	d := c.GetDrift()
+	if FindSource(FindSet(a.CurrentGeneration().GetTopology(), d.GetSet()), d.GetSource()) == nil {
+		return nil, UnknownSource(d.GetSet(), d.GetSource())
+	}
+	if r := firstRefusal(checkID("drift.a", d.GetA()), checkID("drift.b", d.GetB()), checkText("drift.example", d.GetExample(), MaxTextBytes)); r != nil {
+		return nil, r
+	}
+	a.emit(&quoratev1.Event{Body: &quoratev1.Event_SourceDrifted{SourceDrifted: proto.CloneOf(d)}})
+	return done(), nil
+}
+
 // needsGateway says whether a topology has anything that members before GatewayVersion don't see.
 func needsGateway(t *quoratev1.Topology) bool {
 	return slices.ContainsFunc(t.GetSets(), func(set *quoratev1.RedundantSet) bool {

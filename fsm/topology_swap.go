@@ -21,7 +21,7 @@ func (a *application) swapRoles(c *logv1.SwapRoles) (*logv1.Outcome, *Refusal) {
 	}
 	set := FindSet(a.CurrentGeneration().GetTopology(), c.GetSet())
 	if set == nil {
-		return nil, unknownSet(c.GetSet())
+		return nil, UnknownSet(c.GetSet())
 	}
 	if r := a.checkSwap(set, c); r != nil {
 		return nil, r

@@ -64,6 +64,8 @@ type Member struct {
 	sources *sourceFeed
 	login   sourceLogin
 	writes  *gateway.Writes
+	// inspector shows people the sources.
+	inspector *gateway.Inspector
 
 	// guard acts for this member when it hangs or has died.
 	guard  *guard.Guard
@@ -140,6 +142,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.writes = gateway.NewWrites(p.raft)
 	p.tunnels = p.newTunnels(m)
 	p.newMirror(m)
+	m.inspector = gateway.NewInspector(p.raft)
 	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
@@ -156,13 +159,16 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.manager.Store(manager)
 	p.attachWrites(m)
+	if err := m.attachInspector(); err != nil {
+		return nil, err
+	}
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.routes(m),
-		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Right: manager.Right,
+		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Sources: m.inspector, Right: manager.Right,
 	})
 	if err != nil {
 		return nil, err

@@ -111,7 +111,8 @@ func TestMetricsOfARunningMember(t *testing.T) {
 	all := devSettings(t, 2, "origins.directories="+dir)
 	m, s := run(t, all[0]), all[0]
 	run(t, all[1])
-	publishSet(ctx, t, m, all)
+	line := startTankLine(t).URL()
+	publishAsAdministrator(t, m, withSources(all, ownSources(line, line)))
 	writeFile(t, dir+"/recipe", []byte("flour"))
 	registerLocal(t, "a", dir, m)
 	if code, body := getFile(t, s, "/a/recipe"); code != http.StatusOK {
@@ -120,7 +121,7 @@ func TestMetricsOfARunningMember(t *testing.T) {
 	testkit.Eventually(t, "m1 is the Primary, sees m2, and the roll-out is done", func() bool {
 		now, state := scrapeMember(ctx, t, s).values, m.node.Local().State
 		return now["ot_opcua_service_level"] == 255 && now[`ot_opcua_peer_reachable{peer="m2"}`] == 1 && now[`quorate_origin_state{origin="a"}`] == 1 &&
-			state.Rollouts()[0].GetState() == quoratev1.RolloutState_ROLLOUT_STATE_DONE
+			now[`quorate_source_connected{source="tanks"}`] == 1 && state.Rollouts()[0].GetState() == quoratev1.RolloutState_ROLLOUT_STATE_DONE
 	})
 	placePartition(ctx, t, m)
 	before := scrapeMember(ctx, t, s)

@@ -18,6 +18,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
+	m.running.Go(func() { m.compareSources(ctx, p.settings.Gateway.CompareInterval) })
 	m.running.Go(func() { m.followAddress(ctx) })
 	m.running.Go(func() { m.mirror.Run(ctx) })
 	for name, run := range map[string]func() error{

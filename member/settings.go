@@ -163,6 +163,7 @@ func defaultSettings(dev bool) Settings {
 		Adapters: defaultAdapterSettings(),
 		Outbox:   defaultOutboxSettings(),
 		Origins:  defaultOriginSettings(),
+		Gateway:  gatewaySettings{CompareInterval: defaultCompareInterval},
 		Log:      logSettings{Level: "info", Format: "text"},
 		Upgrade:  upgradeSettings{CommandVersion: fsm.CommandVersion},
 	}

@@ -85,3 +85,9 @@ http:
     - {selector: quorate.v1.FileService.VerifyFile, post: "/v1/files:verify", body: "*"}
     - {selector: quorate.v1.FileService.GetOriginHealth, get: "/v1/origins:health"}
     - {selector: quorate.v1.FileService.CheckOrigins, post: "/v1/origins:check", body: "*"}
+
+    - {selector: quorate.v1.SourceService.ListSources, get: /v1/sources}
+    - {selector: quorate.v1.SourceService.BrowseTags, get: /v1/tags}
+    - {selector: quorate.v1.SourceService.CheckSources, post: "/v1/sources:check", body: "*"}
+    - {selector: quorate.v1.SourceService.DiffSource, post: "/v1/sources/{source}:diff", body: "*"}
+    - {selector: quorate.v1.SourceService.PlanSources, post: "/v1/sources:plan", body: "*"}

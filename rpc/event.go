@@ -220,6 +220,8 @@ func placeOf(event *quoratev1.Event) (sets, servers []string) {
 		return []string{body.ServingAssigned.GetSet()}, []string{body.ServingAssigned.GetServer()}
 	case *quoratev1.Event_ServingReleased:
 		return []string{body.ServingReleased.GetSet()}, []string{body.ServingReleased.GetServer()}
+	case *quoratev1.Event_SourceDrifted:
+		return []string{body.SourceDrifted.GetSet()}, []string{body.SourceDrifted.GetA(), body.SourceDrifted.GetB()}
 	case *quoratev1.Event_LevelChanged:
 		return []string{body.LevelChanged.GetSet()}, []string{body.LevelChanged.GetServer()}
 	}

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"quorate/fsm"
+	"quorate/gateway"
 	"quorate/node"
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -101,6 +102,8 @@ type Config struct {
 	Files *Files
 	// Trust reads what is to be trusted over OPC UA. Nil means that ChangeTrust answers Unimplemented.
 	Trust *TrustReaders
+	// Sources asks the members about their sources. Nil means that SourceService answers Unimplemented.
+	Sources *gateway.Inspector
 	// Right is this member's hold on the right to serve. Nil means that it never has it.
 	Right func() redundancy.Right
 	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is

@@ -82,6 +82,7 @@ func newTopologyPlan(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			o.planSources(cmd.Context(), topology, answer)
 			return o.show(answer, func(p *printer) {
 				p.line("would become generation %d, digest %s", answer.GetNextGeneration(), short(answer.GetDigest()))
 				printChanges(p, answer.GetChanges())

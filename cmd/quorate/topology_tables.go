@@ -104,6 +104,9 @@ func describePolicies(given *quoratev1.RedundancyPolicies) string {
 	parts := []string{
 		"apply " + policies.Apply, "stand-in " + standIn, "quorum loss " + quorumLoss, "failover " + failover, "evict clients " + policies.EvictClients,
 	}
+	if given.GetLeaseTime() != nil {
+		parts = append(parts, "lease time "+policies.LeaseTime.String())
+	}
 	if policies.HotBackupsHealthy {
 		parts = append(parts, "hot Backups Healthy")
 	}

@@ -58,6 +58,7 @@ type Event struct {
 	//	*Event_OriginChanged
 	//	*Event_PinChanged
 	//	*Event_TrustChanged
+	//	*Event_SourceDrifted
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -329,6 +330,15 @@ func (x *Event) GetTrustChanged() *TrustChange {
 	return nil
 }
 
+func (x *Event) GetSourceDrifted() *SourceDrift {
+	if x != nil {
+		if x, ok := x.Body.(*Event_SourceDrifted); ok {
+			return x.SourceDrifted
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -415,6 +425,10 @@ type Event_TrustChanged struct {
 	TrustChanged *TrustChange `protobuf:"bytes,60,opt,name=trust_changed,json=trustChanged,proto3,oneof"`
 }
 
+type Event_SourceDrifted struct {
+	SourceDrifted *SourceDrift `protobuf:"bytes,70,opt,name=source_drifted,json=sourceDrifted,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -454,6 +468,8 @@ func (*Event_OriginChanged) isEvent_Body() {}
 func (*Event_PinChanged) isEvent_Body() {}
 
 func (*Event_TrustChanged) isEvent_Body() {}
+
+func (*Event_SourceDrifted) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -861,7 +877,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x93\r\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xd5\r\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -896,7 +912,8 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x0eorigin_changed\x182 \x01(\v2\x18.quorate.v1.OriginChangeH\x00R\roriginChanged\x122\n" +
 	"\vpin_changed\x183 \x01(\v2\x0f.quorate.v1.PinH\x00R\n" +
 	"pinChanged\x12>\n" +
-	"\rtrust_changed\x18< \x01(\v2\x17.quorate.v1.TrustChangeH\x00R\ftrustChangedB\x06\n" +
+	"\rtrust_changed\x18< \x01(\v2\x17.quorate.v1.TrustChangeH\x00R\ftrustChanged\x12@\n" +
+	"\x0esource_drifted\x18F \x01(\v2\x17.quorate.v1.SourceDriftH\x00R\rsourceDriftedB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -974,8 +991,9 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*OriginChange)(nil),          // 22: quorate.v1.OriginChange
 	(*Pin)(nil),                   // 23: quorate.v1.Pin
 	(*TrustChange)(nil),           // 24: quorate.v1.TrustChange
-	(*ResponseHeader)(nil),        // 25: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 26: quorate.v1.ReadOptions
+	(*SourceDrift)(nil),           // 25: quorate.v1.SourceDrift
+	(*ResponseHeader)(nil),        // 26: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 27: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -1001,20 +1019,21 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	22, // 20: quorate.v1.Event.origin_changed:type_name -> quorate.v1.OriginChange
 	23, // 21: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
 	24, // 22: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
-	25, // 23: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 24: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	26, // 25: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	25, // 26: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 27: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 28: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 29: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 30: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 31: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	30, // [30:32] is the sub-list for method output_type
-	28, // [28:30] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	25, // 23: quorate.v1.Event.source_drifted:type_name -> quorate.v1.SourceDrift
+	26, // 24: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 25: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	27, // 26: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	26, // 27: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 28: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 29: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 30: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 31: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 32: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	31, // [31:33] is the sub-list for method output_type
+	29, // [29:31] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1034,6 +1053,7 @@ func file_quorate_v1_event_proto_init() {
 	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
+	file_quorate_v1_source_proto_init()
 	file_quorate_v1_topology_proto_init()
 	file_quorate_v1_trust_proto_init()
 	file_quorate_v1_event_proto_msgTypes[0].OneofWrappers = []any{
@@ -1057,6 +1077,7 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_OriginChanged)(nil),
 		(*Event_PinChanged)(nil),
 		(*Event_TrustChanged)(nil),
+		(*Event_SourceDrifted)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -160,6 +160,7 @@ type Command struct {
 	//	*Command_ChangeTrust
 	//	*Command_PublishWithGateway
 	//	*Command_AddNamespaces
+	//	*Command_ReportDrift
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,6 +701,15 @@ func (x *Command) GetAddNamespaces() *AddNamespaces {
 	return nil
 }
 
+func (x *Command) GetReportDrift() *ReportDrift {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReportDrift); ok {
+			return x.ReportDrift
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -916,6 +926,10 @@ type Command_AddNamespaces struct {
 	AddNamespaces *AddNamespaces `protobuf:"bytes,141,opt,name=add_namespaces,json=addNamespaces,proto3,oneof"`
 }
 
+type Command_ReportDrift struct {
+	ReportDrift *ReportDrift `protobuf:"bytes,142,opt,name=report_drift,json=reportDrift,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1021,6 +1035,8 @@ func (*Command_ChangeTrust) isCommand_Body() {}
 func (*Command_PublishWithGateway) isCommand_Body() {}
 
 func (*Command_AddNamespaces) isCommand_Body() {}
+
+func (*Command_ReportDrift) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3181,7 +3197,7 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xce\x1e\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\x91\x1f\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3247,7 +3263,8 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x14publish_with_origins\x18} \x01(\v2\".quorate.log.v1.PublishWithOriginsH\x00R\x12publishWithOrigins\x12A\n" +
 	"\fchange_trust\x18\x82\x01 \x01(\v2\x1b.quorate.log.v1.ChangeTrustH\x00R\vchangeTrust\x12W\n" +
 	"\x14publish_with_gateway\x18\x8c\x01 \x01(\v2\".quorate.log.v1.PublishWithGatewayH\x00R\x12publishWithGateway\x12G\n" +
-	"\x0eadd_namespaces\x18\x8d\x01 \x01(\v2\x1d.quorate.log.v1.AddNamespacesH\x00R\raddNamespacesB\x06\n" +
+	"\x0eadd_namespaces\x18\x8d\x01 \x01(\v2\x1d.quorate.log.v1.AddNamespacesH\x00R\raddNamespaces\x12A\n" +
+	"\freport_drift\x18\x8e\x01 \x01(\v2\x1b.quorate.log.v1.ReportDriftH\x00R\vreportDriftB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3483,11 +3500,12 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*PinFile)(nil),               // 55: quorate.log.v1.PinFile
 	(*ChangeTrust)(nil),           // 56: quorate.log.v1.ChangeTrust
 	(*AddNamespaces)(nil),         // 57: quorate.log.v1.AddNamespaces
-	(*v1.Topology)(nil),           // 58: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 59: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 60: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 61: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 62: quorate.v1.PartitionSettings
+	(*ReportDrift)(nil),           // 58: quorate.log.v1.ReportDrift
+	(*v1.Topology)(nil),           // 59: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 60: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 61: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 62: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 63: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3546,21 +3564,22 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	56, // 53: quorate.log.v1.Command.change_trust:type_name -> quorate.log.v1.ChangeTrust
 	8,  // 54: quorate.log.v1.Command.publish_with_gateway:type_name -> quorate.log.v1.PublishWithGateway
 	57, // 55: quorate.log.v1.Command.add_namespaces:type_name -> quorate.log.v1.AddNamespaces
-	58, // 56: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 57: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	6,  // 58: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
-	38, // 59: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	36, // 60: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	59, // 61: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	60, // 62: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	60, // 63: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	61, // 64: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	62, // 65: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	58, // 56: quorate.log.v1.Command.report_drift:type_name -> quorate.log.v1.ReportDrift
+	59, // 57: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 58: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 59: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 60: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 61: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	60, // 62: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	61, // 63: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	61, // 64: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	62, // 65: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	63, // 66: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3626,6 +3645,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_ChangeTrust)(nil),
 		(*Command_PublishWithGateway)(nil),
 		(*Command_AddNamespaces)(nil),
+		(*Command_ReportDrift)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

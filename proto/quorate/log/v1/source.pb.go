@@ -9,6 +9,7 @@ package logv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	v1 "quorate/proto/quorate/v1"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -83,15 +84,62 @@ func (x *AddNamespaces) GetUris() []string {
 	return nil
 }
 
+// ReportDrift is an event, and changes nothing.
+type ReportDrift struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Drift         *v1.SourceDrift        `protobuf:"bytes,1,opt,name=drift,proto3" json:"drift,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportDrift) Reset() {
+	*x = ReportDrift{}
+	mi := &file_quorate_log_v1_source_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportDrift) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportDrift) ProtoMessage() {}
+
+func (x *ReportDrift) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_log_v1_source_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportDrift.ProtoReflect.Descriptor instead.
+func (*ReportDrift) Descriptor() ([]byte, []int) {
+	return file_quorate_log_v1_source_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReportDrift) GetDrift() *v1.SourceDrift {
+	if x != nil {
+		return x.Drift
+	}
+	return nil
+}
+
 var File_quorate_log_v1_source_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_source_proto_rawDesc = "" +
 	"\n" +
-	"\x1bquorate/log/v1/source.proto\x12\x0equorate.log.v1\"M\n" +
+	"\x1bquorate/log/v1/source.proto\x12\x0equorate.log.v1\x1a\x17quorate/v1/source.proto\"M\n" +
 	"\rAddNamespaces\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x12\n" +
-	"\x04uris\x18\x03 \x03(\tR\x04urisB$Z\"quorate/proto/quorate/log/v1;logv1b\x06proto3"
+	"\x04uris\x18\x03 \x03(\tR\x04uris\"<\n" +
+	"\vReportDrift\x12-\n" +
+	"\x05drift\x18\x01 \x01(\v2\x17.quorate.v1.SourceDriftR\x05driftB$Z\"quorate/proto/quorate/log/v1;logv1b\x06proto3"
 
 var (
 	file_quorate_log_v1_source_proto_rawDescOnce sync.Once
@@ -105,16 +153,19 @@ func file_quorate_log_v1_source_proto_rawDescGZIP() []byte {
 	return file_quorate_log_v1_source_proto_rawDescData
 }
 
-var file_quorate_log_v1_source_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_quorate_log_v1_source_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_quorate_log_v1_source_proto_goTypes = []any{
-	(*AddNamespaces)(nil), // 0: quorate.log.v1.AddNamespaces
+	(*AddNamespaces)(nil),  // 0: quorate.log.v1.AddNamespaces
+	(*ReportDrift)(nil),    // 1: quorate.log.v1.ReportDrift
+	(*v1.SourceDrift)(nil), // 2: quorate.v1.SourceDrift
 }
 var file_quorate_log_v1_source_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: quorate.log.v1.ReportDrift.drift:type_name -> quorate.v1.SourceDrift
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_source_proto_init() }
@@ -128,7 +179,7 @@ func file_quorate_log_v1_source_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_log_v1_source_proto_rawDesc), len(file_quorate_log_v1_source_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
