@@ -28,7 +28,6 @@ import (
 
 	"quorate/clock"
 	"quorate/fsm"
-	"quorate/mutant"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
@@ -86,63 +85,6 @@ type Config struct {
 	Metrics *telemetry.Metrics
 }
 
-// Settings are the numbers that an operator may change. A zero means the default.
-type Settings struct {
-	ProbeInterval time.Duration // between probes of one peer: 2 s
-	ProbeTimeout  time.Duration // of one probe: 1 s
-	FailedSamples int           // consecutive failed samples that make a peer unreachable: 3
-	GoodSamples   int           // consecutive good samples that make it reachable again: 1
-	RecoverDwell  time.Duration // least time in Recovering: 60 s
-	SelfTestNode  string        // NodeId that must be read once to leave Recovering: i=2258, CurrentTime
-}
-
-// Limits of the settings.
-const (
-	MinProbeInterval = 10 * time.Millisecond
-	MaxProbeInterval = time.Minute
-	MinProbeTimeout  = time.Millisecond
-	MaxProbeTimeout  = time.Minute
-	MaxSamples       = 100
-	MaxRecoverDwell  = time.Hour
-)
-
-func (s Settings) withDefaults() (Settings, error) {
-	if s.ProbeInterval == 0 {
-		s.ProbeInterval = 2 * time.Second
-	}
-	if s.ProbeTimeout == 0 {
-		s.ProbeTimeout = time.Second
-	}
-	if s.FailedSamples == 0 {
-		s.FailedSamples = 3
-	}
-	if s.GoodSamples == 0 {
-		s.GoodSamples = 1
-	}
-	if s.RecoverDwell == 0 {
-		s.RecoverDwell = time.Minute
-	}
-	if s.SelfTestNode == "" {
-		s.SelfTestNode = "i=2258"
-	}
-	switch {
-	case s.ProbeInterval < MinProbeInterval || s.ProbeInterval > MaxProbeInterval:
-		return s, fmt.Errorf("redundancy.probeInterval: %v is not within %v and %v", s.ProbeInterval, MinProbeInterval, MaxProbeInterval)
-	case s.ProbeTimeout < MinProbeTimeout || s.ProbeTimeout > MaxProbeTimeout:
-		return s, fmt.Errorf("redundancy.probeTimeout: %v is not within %v and %v", s.ProbeTimeout, MinProbeTimeout, MaxProbeTimeout)
-	case s.FailedSamples < 1 || s.FailedSamples > MaxSamples:
-		return s, fmt.Errorf("redundancy.failedSamples: %d is not within 1 and %d", s.FailedSamples, MaxSamples)
-	case s.GoodSamples < 1 || s.GoodSamples > MaxSamples:
-		return s, fmt.Errorf("redundancy.goodSamples: %d is not within 1 and %d", s.GoodSamples, MaxSamples)
-	case s.RecoverDwell < 0 || s.RecoverDwell > MaxRecoverDwell:
-		return s, fmt.Errorf("redundancy.recoverDwell: %v is not within 0 and %v", s.RecoverDwell, MaxRecoverDwell)
-	}
-	if err := checkNodeID(s.SelfTestNode); err != nil {
-		return s, fmt.Errorf("redundancy.witnessNode: %w", err)
-	}
-	return s, nil
-}
-
 // Manager keeps the level of one member's server.
 type Manager struct {
 	member         string
@@ -180,34 +122,6 @@ type Manager struct {
 	termSeen    uint64
 	epochSeen   uint64
 	subscribers map[*func()]struct{}
-}
-
-// judgement is a level for each way in which the moment can matter, all made from one state and one serving lease. It is one value that is replaced as
-// a whole: who reads a level reads the lease that it stands on with it.
-type judgement struct {
-	revision, version uint64 // of the state, and of what Manager itself knows
-	inputs            Inputs
-	lease             lease
-	epoch             uint64
-	hold              hold
-
-	healthy     Level // while the Healthy part of the lease runs
-	confirmed   Level // while the lease runs
-	unconfirmed Level
-	stale       Level
-	diverged    Level
-	wants, fit  bool // as in standing
-}
-
-// at returns the level at a moment of the manager's monotonic clock.
-func (j *judgement) at(now time.Duration) Level {
-	switch {
-	case now < j.lease.healthy || mutant.ServingForEver && j.lease.healthy > 0:
-		return j.healthy
-	case now < j.lease.confirmed:
-		return j.confirmed
-	}
-	return j.unconfirmed
 }
 
 // New checks the configuration. The error names the setting that is wrong.
@@ -402,37 +316,6 @@ func (m *Manager) compute() *judgement {
 	j.revision, j.version, j.lease, j.epoch = state.Revision(), version, lease, epoch
 	j.hold = j.holdAfter(last, m.elapsed())
 	m.judgement.Store(j)
-	return j
-}
-
-// judge evaluates the inputs for each way in which the moment can matter. Their lease is that of its Healthy part.
-func judge(in Inputs) judgement {
-	evaluate := func(fault Fault, lease Lease) Level {
-		in := in
-		in.Lease = lease
-		if in.Fault == NoFault {
-			in.Fault = fault
-		}
-		return Evaluate(in)
-	}
-	j := judgement{
-		inputs:      in,
-		healthy:     evaluate(NoFault, in.Lease),
-		confirmed:   evaluate(NoFault, Confirmed),
-		unconfirmed: evaluate(NoFault, NoLease),
-		stale:       evaluate(Stale, NoLease),
-		diverged:    evaluate(Diverged, NoLease),
-	}
-	if in.Fault == Unanswered {
-		in.Fault = NoFault // It is over with the answer.
-	}
-	right := StandIn
-	if in.Role == Primary {
-		right = Granted
-	}
-	best := evaluate(NoFault, right)
-	j.wants = in.Set != "" && best.Value >= Healthy && (in.Role == Primary || in.Policies.StandIn != 0)
-	j.fit = in.Set != "" && best.Band <= Isolated
 	return j
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/fsm"
+	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -123,4 +125,10 @@ func (r *servingRun) gatewayFault(rng *rand.Rand) {
 	}
 	r.pause(length)
 	r.heal(rng)
+}
+
+func publishing(request string, expected uint64, t *quoratev1.Topology) *logv1.Command {
+	c := fsm.PublishCommand(&logv1.PublishTopology{ExpectedGeneration: expected, Topology: t})
+	c.RequestId, c.Actor = request, &quoratev1.Actor{Name: "sim", Role: "administrator"}
+	return c
 }

@@ -10,10 +10,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"quorate/fsm"
 	"quorate/leases"
 	"quorate/node"
-	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 )
@@ -172,12 +170,6 @@ func (r *servingRun) publishes(rng *rand.Rand, stop chan struct{}) {
 			r.pause(time.Duration(rng.Int64N(int64(30 * time.Millisecond))))
 		}
 	}
-}
-
-func publishing(request string, expected uint64, t *quoratev1.Topology) *logv1.Command {
-	c := fsm.PublishCommand(&logv1.PublishTopology{ExpectedGeneration: expected, Topology: t})
-	c.RequestId, c.Actor = request, &quoratev1.Actor{Name: "sim", Role: "administrator"}
-	return c
 }
 
 // randomTopology puts the members into two sets, or some of them into none, under names that change at times.
