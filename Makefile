@@ -163,7 +163,7 @@ chaos-short: ## The two minutes of chaos that belong to every change.
 chaos-mutants: lab-tools ## Prove that the checks of chaos notice broken rules, each within 5 minutes.
 	$(GO) build -tags mutant -o $(BIN)/quorate-mutant ./cmd/quorate
 	$(GO) build -o $(BIN)/chaos-run ./jepsen
-	for m in no-sync unconfirmed no-barrier wall-clock serving-for-ever open-gates amnesia trust-unassessed any-version; do \
+	for m in no-sync unconfirmed no-barrier wall-clock serving-for-ever open-gates amnesia trust-unassessed any-version no-fence; do \
 	  $(BIN)/chaos-run --quorate $(BIN)/quorate-mutant --mutant $$m --out $(BIN)/chaos-mutants $(CHAOS_ARGS) || exit 1; done
 
 clean: ## Remove what was built.

@@ -10,6 +10,7 @@ import (
 
 	"quorate/clock"
 	"quorate/gateway/source"
+	"quorate/mutant"
 )
 
 const (
@@ -88,6 +89,10 @@ func (w *Writes) fenceOf(id string) fenceAt {
 		return fenceAt{}
 	}
 	if f.fenced = f.link.settings.GetWrites() != writesAny; !f.fenced {
+		return f
+	}
+	if mutant.NoFence && f.door.term.Load() != 0 {
+		f.term = f.door.term.Load()
 		return f
 	}
 	hold := w.cfg.Hold()
@@ -217,7 +222,7 @@ func (w *Writes) enter(ctx context.Context, f fenceAt) (*source.Writer, error) {
 		return d.writer, nil
 	}
 	fence := source.Fence{Open: func() bool { return true }, WriteTime: f.link.settings.GetWriteTime().AsDuration()}
-	if f.fenced {
+	if f.fenced && !mutant.NoFence {
 		fence.Open, fence.Guard = func() bool { return w.cfg.Hold().Term == f.term }, w.cfg.Guard
 	}
 	writer, err := f.link.OpenWriter(ctx, fence)

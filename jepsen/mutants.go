@@ -44,6 +44,7 @@ var mutantRuns = []mutantRun{
 	{"amnesia", "member,topology,partition,lease,watch", "lost-disk,old-disk", 55 * time.Second, 0, []string{"durability", "linearizability", "generations", "watches"}},
 	{"trust-unassessed", "member,device,watch", "none", 45 * time.Second, 0, []string{"devices"}},
 	{"any-version", "member,device,origin,watch", "none", 45 * time.Second, 0, []string{"origins"}},
+	{"no-fence", "member,topology,write,watch", "isolate,pause", 50 * time.Second, 0, []string{"writes"}},
 }
 
 func mutantNames() []string {

@@ -22,6 +22,8 @@ const (
 	TrustUnassessed = false
 	// AnyVersion lets the read of a file go on at a replica of another version.
 	AnyVersion = false
+	// NoFence lets a server that has had the right go on writing to sources after it has lost it.
+	NoFence = false
 )
 
 // Name returns the rule that is broken: none.

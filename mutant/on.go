@@ -21,10 +21,11 @@ var (
 	Amnesia         = name == "amnesia"
 	TrustUnassessed = name == "trust-unassessed"
 	AnyVersion      = name == "any-version"
+	NoFence         = name == "no-fence"
 )
 
 func init() {
-	if known := []string{"", "no-sync", "unconfirmed", "no-barrier", "wall-clock", "serving-for-ever", "open-gates", "amnesia", "trust-unassessed", "any-version"}; !slices.Contains(known, name) {
+	if known := []string{"", "no-sync", "unconfirmed", "no-barrier", "wall-clock", "serving-for-ever", "open-gates", "amnesia", "trust-unassessed", "any-version", "no-fence"}; !slices.Contains(known, name) {
 		fmt.Fprintf(os.Stderr, "MUTANT=%s is none of %q\n", name, known[1:])
 		os.Exit(2)
 	}

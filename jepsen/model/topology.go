@@ -33,6 +33,15 @@ func topologies() resource {
 	}
 }
 
+// administrator is who publishes: nobody else may change sources.
+var administrator = &quoratev1.Actor{Role: "administrator"}
+
+func publishing(p *logv1.PublishTopology) *logv1.Command {
+	command := fsm.PublishCommand(p)
+	command.Actor = administrator
+	return command
+}
+
 func readTopology(op *history.Op, _ string) (*call, error) {
 	answer := &quoratev1.PublishTopologyResponse{} // A rollback's and a get's have the generation in the same field.
 	made := func(o *logv1.Outcome) bool {
@@ -47,9 +56,9 @@ func readTopology(op *history.Op, _ string) (*call, error) {
 		if err := decode(op, r, answer); err != nil {
 			return nil, err
 		}
-		c := write(op, r.GetRequestId(), &logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: &logv1.PublishTopology{
+		c := write(op, r.GetRequestId(), publishing(&logv1.PublishTopology{
 			ExpectedGeneration: r.GetExpectedGeneration(), Topology: r.GetTopology(), Force: r.GetForce(),
-		}}}, made, elsewhere...)
+		}), made, elsewhere...)
 		c.number, c.expected = answer.GetGeneration().GetNumber(), r.GetExpectedGeneration()
 		return c, nil
 	case "rollback":
@@ -57,7 +66,7 @@ func readTopology(op *history.Op, _ string) (*call, error) {
 		if err := decode(op, r, answer); err != nil {
 			return nil, err
 		}
-		c := write(op, r.GetRequestId(), &logv1.Command{Body: &logv1.Command_RollbackTopology{RollbackTopology: &logv1.RollbackTopology{
+		c := write(op, r.GetRequestId(), &logv1.Command{Actor: administrator, Body: &logv1.Command_RollbackTopology{RollbackTopology: &logv1.RollbackTopology{
 			ExpectedGeneration: r.GetExpectedGeneration(), To: r.GetTo(),
 		}}}, made, elsewhere...)
 		c.number, c.expected = answer.GetGeneration().GetNumber(), r.GetExpectedGeneration()
@@ -127,14 +136,13 @@ func swaps(_ string, h *facts) []*call {
 		from, to := h.when(s.generation.GetRevision())
 		c := &call{
 			from: from, to: max(from, min(to, s.seen)), number: number, expected: number - 1,
-			command: &logv1.Command{RequestId: fmt.Sprintf("swap to %d", number), Body: &logv1.Command_PublishTopology{PublishTopology: &logv1.PublishTopology{
-				ExpectedGeneration: number - 1, Topology: s.generation.GetTopology(),
-			}}},
+			command: publishing(&logv1.PublishTopology{ExpectedGeneration: number - 1, Topology: s.generation.GetTopology()}),
 			fits: func(o *logv1.Outcome) bool {
 				g := o.GetGenerationPublished()
 				return g.GetNumber() == number && g.GetDigest() == s.generation.GetDigest()
 			},
 		}
+		c.command.RequestId = fmt.Sprintf("swap to %d", number)
 		c.op = &history.Op{ID: -1, Resource: "topology", Kind: "swap", Key: "topology", Outcome: history.OK, Call: c.from, Return: c.to}
 		calls = append(calls, c)
 	}

@@ -27,6 +27,8 @@ const (
 // shape is which topologies may be published.
 type shape struct {
 	members []*lab.Member
+	// source says that the set has the register as its source. It is set before the traffic begins.
+	source bool
 
 	mu sync.Mutex
 	// away are members that leave the group, or are not in it.
@@ -95,6 +97,9 @@ func (s *shape) document(r *rand.Rand) *quoratev1.Topology {
 		set.Policies.StandIn = 210
 	case 1:
 		set.Policies.Failover, set.Policies.FailoverAfter = "automatic", durationpb.New(3*time.Second)
+	}
+	if s.source {
+		set.Sources = []*quoratev1.Source{registerSource(r)}
 	}
 	hasPrimary := false
 	for _, m := range members {

@@ -41,7 +41,7 @@ type Workload struct {
 
 // All are the workloads, in the order in which they are set up, and read at the end: watches are last, since they are told what others saw.
 func All() []Workload {
-	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), devices(), origins(), watches()}
+	return []Workload{members(), topologies(), leases(), servings(), levels(), failovers(), maintenances(), partitions(), gates(), devices(), origins(), writes(), watches()}
 }
 
 // Only returns the workloads with the given names, in the order of all, and an error naming one that is none.
@@ -86,6 +86,7 @@ type Env struct {
 	watcher *watcher
 	fleet   *fleet
 	library *library
+	plant   *plant
 	healed  atomic.Bool
 }
 
@@ -128,6 +129,9 @@ func (e *Env) Close() error {
 	}
 	if e.library != nil {
 		errs = append(errs, e.library.close())
+	}
+	if e.plant != nil {
+		errs = append(errs, e.plant.Close())
 	}
 	if e.Group != nil {
 		errs = append(errs, e.Group.Close())

@@ -25,6 +25,9 @@ func recovery() check {
 				if !strings.HasPrefix(op.Client, "quiet-") && op.Client != "final" && (op.Call < from+RecoveryLimit || until > 0 && op.Return >= until) {
 					continue // What is under way when the traffic ends is cut short.
 				}
+				if op.Resource == "write" {
+					continue // Roles are swapped to the end. That writes land again is seen by their workload.
+				}
 				v.Checked++
 				// A refusal is an answer: the rules of the state are for the other checks.
 				if op.Outcome != history.OK && op.Outcome != history.Refused {

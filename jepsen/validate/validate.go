@@ -1,4 +1,4 @@
-// Package validate judges the history of a run: eleven checks, one in each file, of what must hold under any faults. They know nothing but what was recorded from
+// Package validate judges the history of a run: twelve checks, one in each file, of what must hold under any faults. They know nothing but what was recorded from
 // outside, so a history that was kept can be judged again.
 //
 // A check counts what it looked at. One that found nothing to look at has failed, unless the run left its traffic out on purpose: then there is no verdict
@@ -68,7 +68,7 @@ type check struct {
 
 // checks are in the order of the report.
 func checks() []check {
-	return []check{linearizability(), generations(), applies(), levels(), partitions(), watches(), durability(), failover(), recovery(), devices(), origins()}
+	return []check{linearizability(), generations(), applies(), levels(), partitions(), watches(), durability(), failover(), recovery(), devices(), origins(), writes()}
 }
 
 // Names are those of the checks.

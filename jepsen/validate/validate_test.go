@@ -100,7 +100,7 @@ const document = `{"sets":[{"id":"s","mode":"WARM","servers":[{"member":"m1","ro
 // TestNothingToCheckIsNoSuccess gives every check a run with its traffic switched on and none recorded.
 func TestNothingToCheckIsNoSuccess(t *testing.T) {
 	verdicts := Judge(history.History{})
-	if len(verdicts) != len(Names()) || len(verdicts) != 11 {
+	if len(verdicts) != len(Names()) || len(verdicts) != 12 {
 		t.Fatalf("%d verdicts of %d checks", len(verdicts), len(Names()))
 	}
 	for _, v := range verdicts {
