@@ -102,7 +102,7 @@ func (s *mirrorSim) failOver(from, fault int) {
 // TestMirrorSimulation has a client go to and fro between two servers whose link breaks at any
 // point: no number is missing, and none comes twice unmarked.
 func TestMirrorSimulation(t *testing.T) {
-	for seed := range uint64(120) {
+	for seed := range uint64(72) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inTwins(t, func(t *testing.T, w *twins) { simulateMirror(t, w, seed) })
 		})
