@@ -160,7 +160,7 @@ func (s *subscription) applyState(r *record) {
 		}
 	case recordAcks:
 		for _, n := range r.Numbers {
-			s.acknowledge(n)
+			_ = s.acknowledge(n) // It may have made room for a later one.
 		}
 	case recordOrphan:
 		s.copy.shadow.origin = &origin{}
