@@ -22,6 +22,7 @@ const manager = async (name) => {
   return m;
 };
 
+let refused = 0;
 Variant.maxTypedArrayLength = 1 << 24;
 const items = 2 * o.counters + 10000;
 const server = new OPCUAServer({
@@ -34,7 +35,7 @@ const server = new OPCUAServer({
   securityModes: [1, 2, 3], // None, Sign and SignAndEncrypt (Part 4 §7.20)
   securityPolicies: ["None", "Basic256Sha256"].map((name) => "http://opcfoundation.org/UA/SecurityPolicy#" + name),
   allowAnonymous: !o.user,
-  userManager: { isValidUser: (name, secret) => name === o.user && secret === o.password },
+  userManager: { isValidUser: (name, secret) => (name === o.user && secret === o.password) || (refused++, false) },
   maxConnectionsPerEndpoint: 100,
   serverCapabilities: { maxSessions: 100, maxSubscriptions: 200, maxMonitoredItems: 4 * items, maxMonitoredItemsPerSubscription: items, minSupportedSampleRate: 0 },
 });
@@ -124,6 +125,11 @@ const commands = {
   slow: (milliseconds) => void (slowness = milliseconds),
   event: (text) => line.raiseEvent(alarmType, { message: { dataType: "LocalizedText", value: { text } }, severity: { dataType: "UInt16", value: 500 } }),
   written: () => written,
+  password: (secret) => {
+    o.password = secret;
+    for (const s of Object.values(server.engine._sessions)) server.engine.closeSession(s.authenticationToken, true, "Forcing");
+  },
+  refused: () => refused,
   items: () => Object.values(server.engine._sessions).reduce((n, s) => n + s.currentMonitoredItemCount, 0),
 };
 

@@ -169,6 +169,8 @@ func (s *Source) Stop() {
 //	slow MILLISECONDS        is what reading or writing Register takes
 //	event TEXT               raises one at Line
 //	written                  returns what was written to Register, in order
+//	password TEXT            is that of User from now on; all sessions are closed
+//	refused                  returns the number of logins that were refused
 //	items                    returns the number of monitored items
 func (s *Source) Do(result any, command ...any) error {
 	s.mu.Lock()
