@@ -12,6 +12,7 @@ import (
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
 	"github.com/gopcua/opcua/uacp"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/devgroup"
 	"quorate/gateway/testbed"
@@ -39,7 +40,10 @@ func openFaultSite(t *testing.T) *faultSite {
 	s := &faultSite{root: t, options: testbed.Options{Port: base + 9, Data: t.TempDir(), Counters: 2, User: "gateway", Password: "right"}}
 	s.source = testbed.Run(t, s.options)
 	group, err := devgroup.Serve(t.Context(), devgroup.Options{
-		Binary: binary, Data: t.TempDir(), BasePort: base, Log: log, Environment: []string{"PLC_PASSWORD=right", "QUORATE_OPCUA_LIMITS_QUEUE_BYTES=33554432"},
+		Binary: binary, Data: t.TempDir(), BasePort: base, Log: log, Environment: []string{
+			"PLC_PASSWORD=right", "QUORATE_OPCUA_LIMITS_QUEUE_BYTES=33554432",
+			"QUORATE_OPCUA_LIMITS_MESSAGE_SIZE=16777216", // gopcua takes our limit of requests for its own of responses.
+		},
 	}, 3, func(string) map[string]any {
 		return map[string]any{"gateway": map[string]any{"secrets": []any{
 			map[string]any{"name": "plc", "variable": "PLC_PASSWORD", "hosts": []string{fmt.Sprint("127.0.0.1:", s.options.Port)}},
@@ -74,6 +78,8 @@ func (s *faultSite) publish(t *testing.T, group *devgroup.Group) {
 	for name, whenLost := range map[string]string{"plc": "bad", "spare": "lastUsable"} {
 		set.Sources = append(set.Sources, &quoratev1.Source{
 			Id: name, Urls: []string{s.source.URL}, Policy: "Basic256Sha256", User: "gateway", PasswordSecret: "plc", WhenLost: whenLost,
+			AllowMismatch: true,                            // node-opcua's certificate names the machine.
+			Timeout:       durationpb.New(8 * time.Second), // A busy machine is no loss.
 		})
 	}
 	for i, role := range []string{"Primary", "Backup"} {
@@ -115,7 +121,7 @@ func (s *faultSite) awaitSource(t *testing.T, c *faultClient) {
 type faultClient struct {
 	*opcua.Client
 	t   *testing.T
-	sub *opcua.Subscription
+	sub uint32
 
 	mu    sync.Mutex
 	items []*faultItem
@@ -124,6 +130,7 @@ type faultClient struct {
 // faultItem is a monitored item, with what it got and nobody has taken yet.
 type faultItem struct {
 	c      *faultClient
+	node   *ua.NodeID
 	status ua.StatusCode
 	values []*ua.DataValue
 	events [][]*ua.Variant
@@ -138,22 +145,49 @@ func (s *faultSite) connect(t *testing.T, options ...opcua.Option) *faultClient 
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, news := &faultClient{Client: client, t: t}, make(chan *opcua.PublishNotificationData)
+	c := &faultClient{Client: client, t: t}
 	t.Cleanup(func() { _ = client.Close(context.Background()) })
-	if c.sub, err = client.Subscribe(t.Context(), &opcua.SubscriptionParameters{Interval: 50 * time.Millisecond, MaxKeepAliveCount: 10}, news); err != nil {
+	made, err := sendBy[*ua.CreateSubscriptionResponse](c, &ua.CreateSubscriptionRequest{
+		RequestedPublishingInterval: 50, RequestedMaxKeepAliveCount: 10, RequestedLifetimeCount: 10_000, PublishingEnabled: true,
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	go func() {
-		for {
-			select {
-			case n := <-news:
-				c.take(n.Value)
-			case <-t.Context().Done():
-				return
-			}
-		}
-	}()
+	c.sub = made.SubscriptionID
+	var publishing sync.WaitGroup
+	t.Cleanup(publishing.Wait)
+	publishing.Go(c.publish)
 	return c
+}
+
+func sendBy[R ua.Response](c *faultClient, request ua.Request) (response R, err error) {
+	err = c.Send(c.t.Context(), request, func(r ua.Response) error {
+		var ok bool
+		if response, ok = r.(R); !ok {
+			return r.Header().ServiceResult
+		}
+		return nil
+	})
+	return response, err
+}
+
+// publish takes messages until the test ends. gopcua's own loop would hide those that fail.
+func (c *faultClient) publish() {
+	for acks := []*ua.SubscriptionAcknowledgement{}; ; {
+		r, err := sendBy[*ua.PublishResponse](c, &ua.PublishRequest{SubscriptionAcknowledgements: acks})
+		if c.t.Context().Err() != nil {
+			return
+		}
+		if err != nil {
+			c.t.Error("Publish: ", err)
+			return
+		}
+		acks = []*ua.SubscriptionAcknowledgement{}
+		for _, data := range r.NotificationMessage.NotificationData {
+			acks = []*ua.SubscriptionAcknowledgement{{SubscriptionID: c.sub, SequenceNumber: r.NotificationMessage.SequenceNumber}}
+			c.take(data.Value)
+		}
+	}
 }
 
 // taking limits the size of responses. gopcua's own option would do that for all clients.
@@ -190,14 +224,16 @@ func (c *faultClient) read(node *ua.NodeID) *ua.DataValue {
 func (c *faultClient) monitor(node *ua.NodeID, change ...func(*ua.MonitoredItemCreateRequest)) *faultItem {
 	c.t.Helper()
 	c.mu.Lock()
-	item, request := &faultItem{c: c}, opcua.NewMonitoredItemCreateRequestWithDefaults(node, ua.AttributeIDValue, uint32(len(c.items)))
+	item, request := &faultItem{c: c, node: node}, opcua.NewMonitoredItemCreateRequestWithDefaults(node, ua.AttributeIDValue, uint32(len(c.items)))
 	c.items = append(c.items, item)
 	c.mu.Unlock()
 	request.RequestedParameters.QueueSize = 1000
 	for _, fn := range change {
 		fn(request)
 	}
-	r, err := c.sub.Monitor(c.t.Context(), ua.TimestampsToReturnBoth, request)
+	r, err := sendBy[*ua.CreateMonitoredItemsResponse](c, &ua.CreateMonitoredItemsRequest{
+		SubscriptionID: c.sub, TimestampsToReturn: ua.TimestampsToReturnBoth, ItemsToCreate: []*ua.MonitoredItemCreateRequest{request},
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -223,7 +259,7 @@ func messagesOf(eventType *ua.NodeID) func(*ua.MonitoredItemCreateRequest) {
 // next takes the next value.
 func (i *faultItem) next() (dv *ua.DataValue) {
 	i.c.t.Helper()
-	testkit.Eventually(i.c.t, fmt.Sprint("a value comes for an item that was made with ", i.status), func() bool {
+	testkit.Eventually(i.c.t, fmt.Sprint("a value comes of ", i.node, ", whose item was made with ", i.status), func() bool {
 		i.c.mu.Lock()
 		defer i.c.mu.Unlock()
 		if len(i.values) > 0 {

@@ -16,7 +16,6 @@ func TestWhatClientsGetOfASource(t *testing.T) {
 	s := openFaultSite(t)
 	t.Run("that works", s.works)
 	t.Run("that raises events", s.raisesEvents)
-	t.Run("that is slow", s.isSlow)
 	t.Run("that sends 10 MB arrays", s.sendsArrays)
 	t.Run("that freezes", s.freezes)
 	t.Run("that changes a type", s.changesAType)
@@ -24,6 +23,7 @@ func TestWhatClientsGetOfASource(t *testing.T) {
 	t.Run("that refuses connections", s.refusesConnections)
 	t.Run("that refuses the login", s.refusesTheLogin)
 	t.Run("that restarts with other indexes", s.restartsWithOtherIndexes)
+	t.Run("that is slow", s.isSlow) // It stays so.
 }
 
 func (s *faultSite) works(t *testing.T) {
@@ -72,20 +72,20 @@ func (s *faultSite) raisesEvents(t *testing.T) {
 func (s *faultSite) isSlow(t *testing.T) {
 	c := s.connect(t)
 	counter := c.monitor(s.tag("Counter0"))
-	s.do(t, "slow", 4000) // Longer than the source may be silent.
-	defer s.do(t, "slow", 0)
+	s.do(t, "slow", 500)
+	wantShown(t, c.read(s.tag("Register")), ua.StatusOK, int32(0))
+	s.do(t, "slow", 600_000)
 	answered := make(chan *ua.ReadResponse, 1)
 	go func() {
 		r, _ := c.Read(t.Context(), &ua.ReadRequest{NodesToRead: []*ua.ReadValueID{{NodeID: s.tag("Register")}}})
 		answered <- r
 	}()
-	counter.counts(3)
+	counter.counts(20)
 	if wantShown(t, c.read(s.tag("Name")), ua.StatusOK, "line-a"); len(answered) > 0 {
 		t.Error("the connection's other requests have waited for the slow one")
 	}
-	counter.counts(40)
-	if r := <-answered; r == nil || r.Results[0].Status != ua.StatusOK {
-		t.Errorf("the slow one: %+v", r)
+	if got := c.monitor(s.tag("Level")); got.status != ua.StatusOK || got.next().Status != ua.StatusOK {
+		t.Errorf("a new item: %v", got.status)
 	}
 }
 
@@ -121,7 +121,6 @@ func (s *faultSite) sendsArrays(t *testing.T) {
 
 // whileLost checks what a client gets while the source is lost, and when it is back.
 func (s *faultSite) whileLost(t *testing.T, lose, mend func()) {
-	t.Helper()
 	c, spare := s.connect(t), ua.NewStringNodeID(s.spare, "Name")
 	bad, usable := c.monitor(s.tag("Name")), c.monitor(spare)
 	bad.gets(ua.StatusOK, "line-a")
