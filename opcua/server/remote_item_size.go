@@ -77,6 +77,10 @@ func (it *item) bound(bytes int) {
 	defer s.queueMu.Unlock()
 	s.bulk.queued.Store(true)
 	keep, q, events := max(maxQueueBytes/bytes, 2)-1, &it.queue, &it.happenings
+	if t := it.trail; t != nil { // That of a shadow, which takes its size anew with each value.
+		t.log.resize(min(keep, t.log.size), true)
+		t.events.resize(min(keep, t.log.size), true)
+	}
 	if n := len(events.list) - keep; n > 0 {
 		events.resize(keep, q.discardOldest)
 		s.engine.counts.lostEvents.Add(uint64(n))
