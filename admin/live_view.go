@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -123,7 +124,7 @@ func (r *liveView) run(ctx context.Context, s *Server, sc screen, a arguments) {
 			return
 		case <-alarm.C:
 		}
-		alarm.Reset(limits.Refresh)
+		alarm.Reset(cmp.Or(sc.refresh, limits.Refresh))
 		select {
 		case <-ctx.Done():
 		case <-changed:

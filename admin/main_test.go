@@ -68,6 +68,7 @@ func newGroup() *group {
 		overview: demo(), answers: deviceAnswers(), failures: make(map[string]error), changed: make(chan struct{}), fns: make(map[*func()]bool),
 	}
 	maps.Copy(g.answers, originAnswers())
+	maps.Copy(g.answers, sourceAnswers())
 	return g
 }
 

@@ -20,7 +20,7 @@ import (
 
 // sections are what the page is made of, in the order of its navigation. Who adds one writes its
 // file and its template, and a line here.
-var sections = []section{overviewSection, redundancySection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
+var sections = []section{overviewSection, redundancySection, sourceSection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
 
 // section is one entry of the navigation.
 type section struct {
@@ -42,6 +42,8 @@ type screen struct {
 	read func(context.Context, *reader) ([]part, error)
 	// pause is the least time between two renderings while it is live, where Limits.MinPause is not enough: of what costs more, and moves more often.
 	pause time.Duration
+	// refresh takes the place of Limits.Refresh, for what moves all the time and is told of by nobody.
+	refresh time.Duration
 }
 
 // arguments are the parameters of a request, each a printable line of modest length.
