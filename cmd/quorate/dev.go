@@ -32,6 +32,7 @@ type devFlags struct {
 	data      string
 	demo      bool
 	origins   bool
+	plant     bool
 	set       []string
 	json      bool
 }
@@ -43,7 +44,7 @@ func newDev(o *options) *cobra.Command {
 		Short: "Run a whole group on loopback, with a demo topology",
 		Long: `Dev runs a group on loopback, publishes a demo topology, creates demo partitions and prints every address and what to try next. Plain text and
 anonymous callers are allowed, so it is for trying and testing only. Unless --json is given, it also simulates 200 devices behind two adapters,
-and registers three origins: two with the same files, and a broken one.
+registers three origins (two with the same files, and a broken one), and runs a simulated tank line as the source of the demo's set.
 
 The members run in this process or, with --processes, each in one of its own, which may be killed and brought back.
 Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops all; a second one does so at once.`,
@@ -55,6 +56,12 @@ Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops a
 			if f.origins && !f.demo {
 				return errors.New("--demo-origins: not with --demo=false")
 			}
+			if !cmd.Flags().Changed("demo-plant") {
+				f.plant = f.demo && !f.json
+			}
+			if f.plant && !f.demo {
+				return errors.New("--demo-plant: not with --demo=false")
+			}
 			return runDev(cmd.Context(), o, f)
 		},
 	}
@@ -65,6 +72,7 @@ Without --data everything is forgotten at the end. An interrupt (Ctrl-C) stops a
 	flags.StringVar(&f.data, "data", "", "`DIR` that keeps the members' data, to go on with it later (default: a temporary one)")
 	flags.BoolVar(&f.demo, "demo", true, "publish the demo topology, unless one was published before")
 	flags.BoolVar(&f.origins, "demo-origins", false, "add origins and their files to the demo (default: unless --json is given)")
+	flags.BoolVar(&f.plant, "demo-plant", false, "add a simulated tank line to the demo, at port 4850 or P+30 (default: unless --json is given)")
 	flags.BoolVar(&f.json, "json", false, "print one line of JSON when the group is ready, and nothing else, on standard output")
 	must(cmd.MarkFlagDirname("data"))
 	addSetFlag(cmd, &f.set)
@@ -98,6 +106,11 @@ func runDev(ctx context.Context, o *options, f *devFlags) (err error) {
 			err = errors.Join(err, os.RemoveAll(plan.dir))
 		}
 	}()
+	stopPlant, err := plan.startPlant()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stopPlant()) }()
 	notices := &noticeWriter{w: o.std.err}
 	var group devGroup
 	if f.processes {
@@ -190,6 +203,9 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 	steps = append(steps,
 		step{"export QUORATE_ADDR=" + plan.endpoints(","), "where the commands below find the group"},
 		step{quorate + " member list", "who leads, and what each server advertises"})
+	if plan.plant != "" {
+		steps = append(steps, plantSteps(quorate, plan)...)
+	}
 	if f.demo {
 		steps = slices.Concat(steps, demoSteps(quorate, plan, f), partitionSteps(quorate), deviceSteps(quorate))
 	}
@@ -221,8 +237,12 @@ func demoSteps(quorate string, plan *devPlan, f *devFlags) []step {
 	backup := plan.members[1]
 	steps = append(steps, step{quorate + " ua watch --endpoint " + backup.OPCUA + " i=2267", "ServiceLevel of m2, the Backup: 100; leave it running"})
 	if f.processes && len(plan.members) > 2 {
+		after := "m1 dies; after three failed probes m2 says 80"
+		if plan.plant != "" {
+			after = fmt.Sprintf("m1 dies; the counter goes on at m2, which stands in at %d", demoStandIn)
+		}
 		steps = append(steps,
-			step{fmt.Sprintf("kill -9 %d", primary.PID), "m1 dies; after three failed probes m2 says 80"},
+			step{fmt.Sprintf("kill -9 %d", primary.PID), after},
 			step{quorate + " serve --config " + quote(primary.configFile()), "m1 comes back, Recovering for a minute"})
 	}
 	return append(steps,

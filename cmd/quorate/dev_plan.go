@@ -43,6 +43,8 @@ type devPlan struct {
 	members []*devMember
 	// origins says that the demo has origins.
 	origins bool
+	// plant is the address of the demo's tank line, empty if it has none.
+	plant string
 }
 
 // devMember is one member of a dev group. Its JSON form is an interface that other programs rely on.
@@ -89,7 +91,7 @@ func planDev(f *devFlags) (*devPlan, error) {
 			return nil, fmt.Errorf("--set %s: dev decides %s itself", flag, key)
 		}
 	}
-	plan := &devPlan{origins: f.origins}
+	plan := &devPlan{origins: f.origins, plant: f.plantAddress()}
 	if f.data == "" {
 		plan.dir, err = os.MkdirTemp("", "quorate-dev-")
 	} else {
@@ -235,6 +237,7 @@ func (p *devPlan) topology(swapped bool) *quoratev1.Topology {
 			HealthUrl: "http://" + m.HTTP + "/healthz", Role: roles[i],
 		})
 	}
+	p.addPlant(set)
 	demo := &quoratev1.Topology{Sets: []*quoratev1.RedundantSet{set}}
 	if p.origins {
 		demo.Subtrees = []*quoratev1.Subtree{{Path: "/recipes", Keep: true, Opcua: true}}
