@@ -20,8 +20,8 @@ help: ## Show this list.
 build: ## Build bin/quorate.
 	$(GO) build -trimpath -ldflags "-X main.version=$(VERSION)" -o $(BIN)/quorate ./cmd/quorate
 
-dev: build ## Run three members with the demo topology. ARGS is passed through.
-	$(BIN)/quorate dev $(ARGS)
+dev: build ## Run three members, each in a process of its own, with the demo topology. ARGS is passed through.
+	$(BIN)/quorate dev --processes $(ARGS)
 
 # .ci/test has the groups of packages, and how each is run.
 test: asyncua chromium mosquitto origin-servers lab-tools $(if $(RACE),gcc) $(INTEROP)/node_modules/.installed $(BROWSER)/node_modules/.installed $(BROKERS)/node_modules/.installed ## Run all tests. RACE=1 runs those in one process under the race detector.
@@ -138,6 +138,10 @@ bench-etcd: build $(BIN)/etcd ## Commits, reads, fail-overs and a million partit
 
 bench-opcua: build $(PEERS)/node_modules/.installed ## OPC UA reads, subscriptions and connects: cost and speed beside node-opcua's server.
 	$(GO) run ./bench/opcua -quorate $(BIN)/quorate $(ARGS)
+
+.PHONY: bench-gateway
+bench-gateway: build lab-tools $(INTEROP)/node_modules/.installed ## Values, reads, writes and fail-overs through a member, beside the same client at the source; as root.
+	$(GO) run ./bench/gateway -quorate $(BIN)/quorate $(ARGS)
 
 bench-siege: build ## Attack a group in every way, and measure what others feel of it. Fails if they feel too much.
 	$(GO) run ./bench/siege -quorate $(BIN)/quorate $(ARGS)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/gopcua/opcua/id"
@@ -57,6 +58,15 @@ func (p *Plant) addLine(edit *space.Edit) {
 		name := tankName(number)
 		p.addTags(edit, p.addFolder(edit, line, name), name, tankTags(15*float64(number)))
 	}
+	if p.cfg.Counters == 0 {
+		return
+	}
+	folder := p.addFolder(edit, space.NumericKey(0, id.ObjectsFolder), "Counters")
+	for i := range p.cfg.Counters {
+		name := strconv.Itoa(i)
+		p.addTags(edit, folder, "Counters", []tagSpec{{name: name, first: uint32(0)}})
+		p.counters = append(p.counters, p.tags["Counters."+name])
+	}
 }
 
 func (p *Plant) simulate(ctx context.Context) {
@@ -78,7 +88,13 @@ func (p *Plant) step(now time.Time) {
 			p.store(p.tags[name], ua.MustVariant(value), now)
 		}
 	}
-	set("Line.Counter", p.Get("Line.Counter").(uint32)+1)
+	ticks := p.Get("Line.Counter").(uint32) + 1
+	set("Line.Counter", ticks)
+	const perSecond = uint32(time.Second / Tick) // Each tick has its share of the counters.
+	seconds := ua.MustVariant(ticks / perSecond)
+	for i := int(ticks % perSecond); i < len(p.counters); i += int(perSecond) {
+		p.store(p.counters[i], seconds, now)
+	}
 	for number := 1; number <= tanks; number++ {
 		name := tankName(number) + "."
 		if p.Get("Line.Running") == true {

@@ -29,6 +29,8 @@ const (
 
 	applicationURI = "urn:quorate:demo:plc"
 	stopLimit      = 5 * time.Second
+	// So many clients can monitor all counters, each with a queue of counterQueue.
+	counterClients, counterQueue = 4, 32
 )
 
 // Config says where a Plant listens, and how it behaves.
@@ -37,6 +39,8 @@ type Config struct {
 	Address string
 	// Before are namespaces that stand before Namespace, whose index is 2 without them.
 	Before []string
+	// Counters adds so many tags, Counters.0 and up, that count the seconds.
+	Counters int
 	// Still leaves all tags as they are, but for what is written or Set.
 	Still bool
 	// Written is told of each write before it takes effect, and may refuse it. Nil takes all.
@@ -48,6 +52,7 @@ type Plant struct {
 	cfg      Config
 	index    uint16
 	tags     map[string]*tag // never changed once it runs
+	counters []*tag
 	space    *space.Space
 	server   *server.Server
 	listener net.Listener
@@ -68,6 +73,7 @@ func Start(cfg Config) (*Plant, error) {
 	p.server, err = server.New(server.Config{
 		ApplicationURI: applicationURI, ProductURI: applicationURI, ApplicationName: "Tank line", Space: p.space,
 		Offers: []channel.SecurityOffer{{PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone}},
+		Limits: server.Limits{MaxMonitoredItems: counterClients * cfg.Counters, MaxQueuedValues: counterQueue * counterClients * cfg.Counters},
 		Authenticate: func(server.Credentials) (server.Identity, ua.StatusCode) {
 			return server.Identity{Role: server.RoleOperator}, ua.StatusOK
 		},
