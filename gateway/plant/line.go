@@ -15,6 +15,8 @@ import (
 
 const (
 	tanks = 5
+	// countersInTable leaves room for their folder and references.
+	countersInTable = space.MaxTableNodes / 2
 	// A tank is filled to full, heated to its set point, and emptied to empty, in per cent.
 	full, empty = 90.0, 5.0
 	// flow is what a valve lets through in a tick, in per cent; heating is the same in kelvin.
@@ -58,15 +60,27 @@ func (p *Plant) addLine(edit *space.Edit) {
 		name := tankName(number)
 		p.addTags(edit, p.addFolder(edit, line, name), name, tankTags(15*float64(number)))
 	}
-	if p.cfg.Counters == 0 {
-		return
+}
+
+// counterTables returns the counters in as many tables as they need.
+func (p *Plant) counterTables() (tables []space.Source, err error) {
+	var folder space.Key
+	for from := 0; from < p.cfg.Counters && err == nil; from += countersInTable {
+		table := space.NewTable()
+		tables = append(tables, table)
+		err = table.Edit(func(edit *space.Edit) error {
+			if from == 0 {
+				folder = p.addFolder(edit, space.NumericKey(0, id.ObjectsFolder), "Counters")
+			}
+			for i := from; i < min(from+countersInTable, p.cfg.Counters); i++ {
+				name := strconv.Itoa(i)
+				p.addTags(edit, folder, "Counters", []tagSpec{{name: name, first: uint32(0)}})
+				p.counters = append(p.counters, p.tags["Counters."+name])
+			}
+			return nil
+		})
 	}
-	folder := p.addFolder(edit, space.NumericKey(0, id.ObjectsFolder), "Counters")
-	for i := range p.cfg.Counters {
-		name := strconv.Itoa(i)
-		p.addTags(edit, folder, "Counters", []tagSpec{{name: name, first: uint32(0)}})
-		p.counters = append(p.counters, p.tags["Counters."+name])
-	}
+	return tables, err
 }
 
 func (p *Plant) simulate(ctx context.Context) {

@@ -111,9 +111,13 @@ func (p *Plant) makeSpace() error {
 	if err != nil {
 		return err
 	}
+	counters, err := p.counterTables()
+	if err != nil {
+		return err
+	}
 	table := space.NewTable()
 	namespaces := slices.Concat([]string{space.NamespaceUA, applicationURI}, p.cfg.Before, []string{Namespace})
-	if p.space, err = space.New(namespaces, table, standard); err != nil {
+	if p.space, err = space.New(namespaces, slices.Concat([]space.Source{table}, counters, []space.Source{standard})...); err != nil {
 		return err
 	}
 	return table.Edit(func(edit *space.Edit) error {

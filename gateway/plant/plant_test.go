@@ -1,6 +1,7 @@
 package plant
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -53,5 +54,15 @@ func TestClientsReadAndWrite(t *testing.T) {
 	}
 	if p.Set("Tank2.SetPoint", "hot") == nil || p.Set("Tank9.Level", 1.0) == nil {
 		t.Error("a wrong type or name was taken")
+	}
+}
+
+func TestCountersCountSeconds(t *testing.T) {
+	p := start(t, Config{Counters: countersInTable + 1})
+	for range 29 {
+		p.step(time.Time{})
+	}
+	if first, last := p.Get("Counters.9"), p.Get(fmt.Sprint("Counters.", countersInTable)); first != uint32(2) || last != uint32(2) {
+		t.Errorf("after 2.9 s they are at %v and %v", first, last)
 	}
 }
