@@ -149,7 +149,7 @@ func (g *Gateway) open(set string, settings *quoratev1.Source) *link {
 		Indexes: func(ctx context.Context, uris []string) ([]uint16, error) {
 			return g.cfg.Indexes(ctx, set, settings.GetId(), uris)
 		},
-		Detour: g.detourTo(set, settings), Changed: g.changed, Logger: g.cfg.Logger.With("source", settings.GetId()),
+		Detour: g.detourTo(set, settings), Changed: g.changed, Logger: g.cfg.Logger,
 	})}
 }
 
