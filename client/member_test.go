@@ -30,6 +30,7 @@ type fakeMember struct {
 	quoratev1.UnimplementedGateServiceServer
 	quoratev1.UnimplementedTopologyServiceServer
 	quoratev1.UnimplementedOriginServiceServer
+	quoratev1.UnimplementedSourceServiceServer
 	quoratev1.UnimplementedFileServiceServer
 	id, address string
 	server      *grpc.Server
@@ -211,6 +212,7 @@ func (m *fakeMember) listen(t *testing.T, address string, transport credentials.
 	quoratev1.RegisterDeviceServiceServer(server, m)
 	quoratev1.RegisterTopologyServiceServer(server, m)
 	quoratev1.RegisterOriginServiceServer(server, m)
+	quoratev1.RegisterSourceServiceServer(server, m)
 	quoratev1.RegisterFileServiceServer(server, m)
 	done := make(chan struct{})
 	go func() {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -8,6 +9,10 @@ import (
 
 	quoratev1 "quorate/proto/quorate/v1"
 )
+
+func (m *fakeMember) ListSources(ctx context.Context, r *quoratev1.ListSourcesRequest) (*quoratev1.ListSourcesResponse, error) {
+	return &quoratev1.ListSourcesResponse{Header: m.header()}, m.call(ctx, "ListSources", r.GetSet())
+}
 
 func TestOldMemberGetsNoDraftWithSources(t *testing.T) {
 	group := fakeGroup(t, 1)
