@@ -133,6 +133,7 @@ var arrows = []struct {
 	{"bench/origins", []string{"proto", "devgroup", "bench/process", "client", "origins/testbed"}, "it knows members by their public APIs only"},
 	{"gateway", []string{"proto", "clock", "mutant", "opcua", "telemetry"}, "it is handed its set and the namespaces, and knows nothing of node, so that values need no leader"},
 	{"gateway/source", []string{"opcua/session", "opcua/wire"}, "it knows one source, and nothing of the group"},
+	{"gateway/history", []string{"opcua/space", "opcua/wire"}, "it keeps values, and knows no source"},
 	{"gateway/plant", []string{"opcua/channel", "opcua/nodeset", "opcua/server", "opcua/space"}, "it is a plant's server, which knows nothing of Quorate"},
 	{"gateway/address", []string{"proto"}, "it knows an interface, and the right by a function"},
 	{"gateway/mirror", []string{"proto", "opcua/server"}, "it carries bytes between members, and knows no source"},

@@ -19,6 +19,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 	"google.golang.org/protobuf/proto"
 
+	"quorate/gateway/history"
 	"quorate/gateway/source"
 	"quorate/opcua/session"
 	"quorate/opcua/space"
@@ -39,6 +40,9 @@ type Config struct {
 	// Indexes returns the group's index for each namespace of a source, and adds those that it lacks.
 	Indexes func(ctx context.Context, set, source string, uris []string) ([]uint16, error)
 	Logger  *slog.Logger // nil means slog.Default
+
+	// History gets the monitored values, and answers HistoryRead where a source doesn't. Nil keeps none.
+	History *history.Store
 
 	// Device returns a device of the group, nil if there is none. Changed returns a channel that is
 	// closed when it may have other answers. Without them no device is known.
@@ -87,6 +91,9 @@ func New(cfg Config) *Gateway {
 	}
 	g := &Gateway{cfg: cfg, subscribers: map[*func()]struct{}{}}
 	g.current.Store(&layout{})
+	if cfg.History != nil {
+		g.recordValue = cfg.History.Add
+	}
 	g.values = newValues(g)
 	if cfg.Tunnels != nil {
 		cfg.Tunnels.gateway.Store(g)

@@ -42,12 +42,15 @@ func failedHistory(status ua.StatusCode) *ua.HistoryReadResult {
 	return &ua.HistoryReadResult{StatusCode: status}
 }
 
-// HistoryRead has the sources answer a request for their nodes (Part 4 §5.11.3).
+// HistoryRead answers a request for nodes of sources (Part 4 §5.11.3).
 func (g *Gateway) HistoryRead(ctx context.Context, r *ua.HistoryReadRequest) []*ua.HistoryReadResult {
 	node := func(n *ua.HistoryReadValueID) *ua.NodeID { return n.NodeID }
 	return scatter(g, r.NodesToRead, node, func(l *link, nodes []*ua.HistoryReadValueID) []*ua.HistoryReadResult {
 		if l == nil {
 			return slices.Repeat([]*ua.HistoryReadResult{failedHistory(ua.StatusBadNodeIDUnknown)}, len(nodes))
+		}
+		if g.rawDetails(r) != nil {
+			return g.withOwnHistory(ctx, l, r, nodes)
 		}
 		return l.readHistory(ctx, r, nodes)
 	})
@@ -111,9 +114,12 @@ func (l *link) hold(p *historyPoint) []byte {
 	p.token = rand.Text()
 	l.points.mu.Lock()
 	defer l.points.mu.Unlock()
-	p.expiry = time.AfterFunc(historyPointLife, func() { l.release(p.token) })
+	p.expiry = time.AfterFunc(historyPointLife, func() { l.release(l.points.take(p.token)) })
 	if l.points.list = append(l.points.list, p); len(l.points.list) > MaxHistoryPoints {
-		l.points.list[len(l.points.list)-MaxHistoryPoints-1].expiry.Reset(0)
+		oldest := l.points.list[0]
+		oldest.expiry.Stop()
+		l.points.list = slices.Delete(l.points.list, 0, 1)
+		go l.release(oldest)
 	}
 	return []byte(p.token)
 }
@@ -132,9 +138,8 @@ func (h *historyPoints) take(token string) *historyPoint {
 	return p
 }
 
-// release gives a point back to the source, unless it was used or has ended with its session.
-func (l *link) release(token string) {
-	p := l.points.take(token)
+// release gives a point back to the source, unless it is nil or has ended with its session.
+func (l *link) release(p *historyPoint) {
 	if p == nil || p.connection != l.Status().Connections {
 		return
 	}

@@ -50,8 +50,20 @@ func (g *Gateway) asShown(l *link, n *ua.ReadValueID, dv *ua.DataValue) *ua.Data
 	readOnly := l.settings.GetWrites() == "off"
 	value := dv.Value.Value()
 	switch level, isLevel := value.(byte); {
-	case n.AttributeID == ua.AttributeIDUserAccessLevel && isLevel && readOnly:
-		value = level &^ byte(ua.AccessLevelTypeCurrentWrite|ua.AccessLevelTypeStatusWrite|ua.AccessLevelTypeTimestampWrite)
+	case isLevel && (n.AttributeID == ua.AttributeIDAccessLevel || n.AttributeID == ua.AttributeIDUserAccessLevel):
+		if readOnly && n.AttributeID == ua.AttributeIDUserAccessLevel {
+			level &^= byte(ua.AccessLevelTypeCurrentWrite | ua.AccessLevelTypeStatusWrite | ua.AccessLevelTypeTimestampWrite)
+		}
+		if g.cfg.History != nil && level&byte(ua.AccessLevelTypeCurrentRead) != 0 {
+			level |= byte(ua.AccessLevelTypeHistoryRead)
+		}
+		value = level
+	case n.AttributeID == ua.AttributeIDAccessLevelEx && g.cfg.History != nil:
+		if wide, ok := value.(uint32); ok && wide&uint32(ua.AccessLevelTypeCurrentRead) != 0 {
+			value = wide | uint32(ua.AccessLevelTypeHistoryRead)
+		}
+	case n.AttributeID == ua.AttributeIDHistorizing && g.cfg.History != nil && g.cfg.History.Keeps(space.KeyOf(n.NodeID)):
+		value = true
 	case n.AttributeID == ua.AttributeIDUserExecutable && readOnly:
 		value = false
 	default:

@@ -152,7 +152,9 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.trust = application.group
 	m.trust.source, m.trust.caughtUp = m.node, m.registry.caughtUp.Load
-	p.openGateway(m, application)
+	if err := p.openGateway(m, application); err != nil {
+		return nil, err
+	}
 	manager, err := p.newManager(m, credentials, application)
 	if err != nil {
 		return nil, err

@@ -163,7 +163,7 @@ func defaultSettings(dev bool) Settings {
 		Adapters: defaultAdapterSettings(),
 		Outbox:   defaultOutboxSettings(),
 		Origins:  defaultOriginSettings(),
-		Gateway:  gatewaySettings{CompareInterval: defaultCompareInterval},
+		Gateway:  gatewaySettings{CompareInterval: defaultCompareInterval, History: defaultHistory},
 		Log:      logSettings{Level: "info", Format: "text"},
 		Upgrade:  upgradeSettings{CommandVersion: fsm.CommandVersion},
 	}

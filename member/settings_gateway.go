@@ -17,7 +17,8 @@ const (
 type gatewaySettings struct {
 	Secrets []secretSettings `koanf:"secrets"`
 	// CompareInterval lies between two comparisons of the servers' sources; 0 is never.
-	CompareInterval time.Duration `koanf:"compareInterval"`
+	CompareInterval time.Duration   `koanf:"compareInterval"`
+	History         historySettings `koanf:"history"`
 }
 
 func (s *Settings) checkGateway(f *findings) {
@@ -25,6 +26,7 @@ func (s *Settings) checkGateway(f *findings) {
 	if d := s.Gateway.CompareInterval; d != 0 {
 		between(f, "gateway.compareInterval", d, minCompareInterval, maxCompareInterval)
 	}
+	s.Gateway.History.check(f)
 }
 
 func secretsOf(all []secretSettings) (secrets []drivers.Secret) {

@@ -163,6 +163,25 @@ type shelves struct {
 	url   string
 	table *space.Table
 	stop  func()
+	busy  sync.Mutex // who holds it keeps the source from browsing Objects
+}
+
+// endless is a folder of shelves that has ever more references.
+var endless = stateKey("endless")
+
+func (s *shelves) Node(k space.Key) (*space.Node, bool) {
+	return &space.Node{Key: k, Class: ua.NodeClassObject}, k == endless
+}
+
+func (s *shelves) References(k space.Key, _ space.Cursor, most int) ([]space.Reference, space.Cursor) {
+	if k == standard(id.ObjectsFolder) {
+		s.busy.Lock()
+		defer s.busy.Unlock()
+	}
+	if k != endless {
+		return nil, ""
+	}
+	return slices.Repeat([]space.Reference{{Type: space.Organizes, Forward: true, Target: stateKey("S0")}}, most), "more"
 }
 
 func newShelves(t *testing.T, each, page int) *shelves {
@@ -172,7 +191,7 @@ func newShelves(t *testing.T, each, page int) *shelves {
 		t.Fatal(err)
 	}
 	uris := []string{space.NamespaceUA, "urn:shelves:server", shelvesURI}
-	sp, err := space.New(uris, s.table, base)
+	sp, err := space.New(uris, s.table, base, s)
 	if err != nil {
 		t.Fatal(err)
 	}

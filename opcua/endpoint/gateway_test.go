@@ -11,6 +11,8 @@ import (
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/gateway"
+	"quorate/gateway/history"
 	"quorate/gateway/testbed"
 	"quorate/opcua/space"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -151,6 +153,24 @@ func TestGatewayPagesWhatASourceHasOnePointFor(t *testing.T) {
 	}
 }
 
+func TestGatewayDoesNotWaitForASlowSourceOrAnEndlessFolder(t *testing.T) {
+	source, f := newShelves(t, 0, 1000), newFront(t)
+	ns := f.add("shelves", source.url, shelvesURI, time.Minute)
+	source.busy.Lock()
+	got, status := f.rest(f.firstPages(0, ua.BrowseDirectionForward, objectsFolder)[0])
+	source.busy.Unlock()
+	if !slices.Contains(got, "Server") || slices.Contains(got, "S0") || status != ua.StatusUncertainNotAllNodesAvailable {
+		t.Errorf("while the source is busy Objects has %v: %v", got, status)
+	}
+	testkit.Eventually(t, "the source's nodes are there", func() bool {
+		got, status := f.names(objectsFolder, ua.BrowseDirectionForward)
+		return slices.Contains(got, "S0") && status == ua.StatusOK
+	})
+	if _, status := f.gateway.Children(t.Context(), ua.NewStringNodeID(ns, "endless")); status != ua.StatusUncertainNotAllNodesAvailable {
+		t.Errorf("an endless folder: %v", status)
+	}
+}
+
 func TestGatewayShowsNodesWhereItIsTold(t *testing.T) {
 	source, f := newShelves(t, 2, 100), newFront(t)
 	ns := f.add("shelves", source.url, shelvesURI, time.Minute,
@@ -182,5 +202,84 @@ func TestGatewayShowsNodesWhereItIsTold(t *testing.T) {
 	}
 	if got, status := f.gateway.Children(t.Context(), plant); len(got) != 2 || got[0].BrowseName.Name != "Hall" || got[1].NodeClass != ua.NodeClassObject || status != ua.StatusOK {
 		t.Errorf("the tag browser gets %v: %v", got, status)
+	}
+}
+
+func (f *front) monitor(node *ua.NodeID) {
+	f.t.Helper()
+	sub := askFront[*ua.CreateSubscriptionResponse](f, &ua.CreateSubscriptionRequest{RequestedLifetimeCount: 100_000, PublishingEnabled: true}).SubscriptionID
+	if result := askFront[*ua.CreateMonitoredItemsResponse](f, &ua.CreateMonitoredItemsRequest{SubscriptionID: sub, ItemsToCreate: []*ua.MonitoredItemCreateRequest{{
+		ItemToMonitor:  &ua.ReadValueID{NodeID: node, AttributeID: ua.AttributeIDValue, DataEncoding: &ua.QualifiedName{}},
+		MonitoringMode: ua.MonitoringModeReporting, RequestedParameters: &ua.MonitoringParameters{QueueSize: 10},
+	}}}).Results[0]; result.StatusCode != ua.StatusOK {
+		f.t.Fatalf("monitor %v: %v", node, result.StatusCode)
+	}
+}
+
+func TestGatewayPushesTheNamespaceArray(t *testing.T) {
+	source, f := newShelves(t, 0, 1), newFront(t)
+	f.monitor(ua.NewNumericNodeID(0, id.Server_NamespaceArray))
+	f.add("shelves", source.url, shelvesURI, time.Minute)
+	testkit.Eventually(t, "the source's namespace is published", func() bool {
+		for _, data := range askFront[*ua.PublishResponse](f, &ua.PublishRequest{}).NotificationMessage.NotificationData {
+			for _, item := range data.Value.(*ua.DataChangeNotification).MonitoredItems {
+				if slices.Contains(item.Value.Value.Value().([]string), shelvesURI) {
+					return true
+				}
+			}
+		}
+		return false
+	})
+}
+
+func TestGatewayHasAHistoryWhereTheSourceHasNone(t *testing.T) {
+	store, err := history.Open(history.Config{Duration: time.Hour, MemoryBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(store.Close)
+	source := testbed.Run(t, testbed.Options{Port: testkit.Ports(t) + 1})
+	f := newFront(t, func(c *gateway.Config) { c.History = store })
+	ns := f.add("kepware", source.URL, testbed.Namespace, time.Minute)
+	name, level := ua.NewStringNodeID(ns, "Name"), ua.NewStringNodeID(ns, "Level")
+	historizing := func() bool { return f.read(name, ua.AttributeIDHistorizing).Value.Bool() }
+	if _, status := f.history(name, 2); status != ua.StatusGoodNoData || historizing() {
+		t.Errorf("before it is monitored: %v, Historizing %v", status, historizing())
+	}
+	f.monitor(name)
+	ends := func(want ...any) func() bool {
+		return func() bool {
+			got, _ := f.history(name, 2)
+			return slices.Equal(got[max(len(got)-len(want), 0):], want)
+		}
+	}
+	testkit.Eventually(t, "the first value is kept", ends("line-a"))
+	for _, value := range []string{"b", "c"} {
+		if err := source.Do(nil, "set", "Name", "String", value); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "the value is kept", ends(value))
+	}
+	if access := f.read(name, ua.AttributeIDAccessLevel).Value.Value().(byte); access&byte(ua.AccessLevelTypeHistoryRead) == 0 || !historizing() {
+		t.Errorf("AccessLevel is %b, Historizing %v", access, historizing())
+	}
+
+	// The source has a history of Level, and the points that clients leave unused are given back.
+	if err := source.Do(nil, "set", "Level", "Double", 51); err != nil {
+		t.Fatal(err)
+	}
+	oldest := f.historyPage(level, 1, nil).ContinuationPoint
+	var newest []byte
+	for range gateway.MaxHistoryPoints {
+		newest = f.historyPage(level, 1, nil).ContinuationPoint
+	}
+	if gone, held := f.historyPage(level, 1, oldest), f.historyPage(level, 1, newest); gone.StatusCode != ua.StatusBadContinuationPointInvalid || len(newest) == 0 || held.StatusCode != ua.StatusOK {
+		t.Errorf("the oldest point gives %v, the newest %v", gone.StatusCode, held.StatusCode)
+	}
+
+	source.Stop()
+	testkit.Eventually(t, "the history outlives the source", ends("line-a", "b", "c", ua.StatusBadNoCommunication))
+	if _, status := f.history(level, 2); status != ua.StatusBadNoCommunication {
+		t.Errorf("what was never monitored: %v", status)
 	}
 }

@@ -210,6 +210,53 @@ func TestOrderedTripsKeepTheirOrderAtEachHolder(t *testing.T) {
 	})
 }
 
+func TestRemotePagesGoOnBehindTheLastReference(t *testing.T) {
+	references := func(names string) (all []*ua.ReferenceDescription) {
+		for name := range strings.SplitSeq(names, "") {
+			all = append(all, &ua.ReferenceDescription{NodeID: &ua.ExpandedNodeID{NodeID: ua.NewStringNodeID(3, name)}})
+		}
+		return all
+	}
+	for now, next := range map[string]string{"abcde": "d", "xyabcde": "d", "cde": "d", "abde": "d", "abc": "", "": ""} {
+		at, got := remotePlace{given: 3, last: space.StringKey(3, "c")}, ""
+		if rest := at.rest(references(now)); len(rest) > 0 {
+			got = rest[0].NodeID.NodeID.StringID()
+		}
+		if got != next {
+			t.Errorf("after abc of %q comes %q, want %q", now, got, next)
+		}
+	}
+}
+
+// promptRemote answers at once, and its channel says when.
+type promptRemote struct {
+	slowRemote
+	*fakeChannel
+	answered chan struct{}
+}
+
+func (promptRemote) Read(context.Context, float64, []*ua.ReadValueID) []*ua.DataValue {
+	return []*ua.DataValue{{}}
+}
+
+func (p promptRemote) SendWithin(uint32, ua.Response, uint32) error {
+	p.answered <- struct{}{}
+	return nil
+}
+
+// BenchmarkTrip is what it costs a Read to leave its connection's goroutine.
+func BenchmarkTrip(b *testing.B) {
+	r := newRig(b, Limits{})
+	p := promptRemote{fakeChannel: r.ch, answered: make(chan struct{})}
+	r.v.cfg.Remote = p
+	s, req := r.v.sessions.find(r.connect(r.ch)), readOfAll(ua.NewStringNodeID(3, "tag"))
+	req.RequestHeader = &ua.RequestHeader{}
+	for b.Loop() {
+		r.v.inSession(p, s, ua.StatusOK, 1, req)
+		<-p.answered
+	}
+}
+
 func TestRightsAtRemoteNodesFollowRoles(t *testing.T) {
 	withRemote(t, slowRemote{}, func(t *testing.T, r *rig) {
 		r.v.space = r.v.space.WithRoles(space.Roles{Inspector: uint8(RoleAdministrator), List: []space.Role{
