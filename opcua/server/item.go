@@ -43,6 +43,7 @@ type item struct {
 	told  *ua.DataValue // the last value that was sent
 	trail *trail
 	marks int // how many of the next values are sent with the overflow bit
+	lag   *lag
 
 	// Of SetTriggering (Part 4 §5.13.1.6); under sub.queueMu too.
 	links    map[*item]struct{} // items that this one triggers
@@ -169,7 +170,7 @@ func (s *subscription) drain(limit int, m *draft) (d drained, more bool) {
 				continue
 			}
 			if it.told = it.queue.pop(); s.copy != nil {
-				if d.items = append(d.items, it.id); it.marks > 0 || s.marking {
+				if d.items = append(d.items, it.id); it.lag != nil && it.lags() || it.marks > 0 || s.marking {
 					it.told, it.marks = overflown(it.told), max(it.marks-1, 0)
 				}
 			}

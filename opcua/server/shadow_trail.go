@@ -13,6 +13,9 @@ const (
 	trailSlack = 8
 	// maxLag is by how much, beside the sampling interval, one server's source may be behind another's.
 	maxLag = 3 * time.Second
+	// maxArrears is for how long after that a source may work off old values, as one does whose client
+	// has stood still. It bounds the marks where old timestamps are those of a clock that is slow.
+	maxArrears = time.Minute
 )
 
 // trail is where an item of a shadow is, compared with what the client has. Either this server's
@@ -213,10 +216,30 @@ func (it *item) catchUp(over bool) {
 	}
 	if t.unmet {
 		it.marks = max(it.marks, 1)
+		it.mayLag(t.at.SourceTimestamp.Add(t.skew))
 	}
 	if t.marking = waits; !waits {
 		it.trail = nil
 	}
+}
+
+// lag says that the client may have an item's values up to a source timestamp.
+type lag struct {
+	upTo  time.Time
+	until time.Duration
+}
+
+func (it *item) mayLag(upTo time.Time) {
+	it.lag = &lag{upTo, it.sub.engine.schedule.now() + maxArrears}
+}
+
+// lags reports whether the value that is being sent is so old. The first that is not ends the lag.
+func (it *item) lags() bool {
+	at := it.told.SourceTimestamp
+	if at.IsZero() || at.After(it.lag.upTo) || it.sub.engine.schedule.now() > it.lag.until {
+		it.lag = nil
+	}
+	return it.lag != nil
 }
 
 // sameEvent compares the fields of two events, but for those that two sources give differently.

@@ -85,12 +85,16 @@ func (s *subscription) settled() {
 	s.copy.settle = 0
 	s.queueMu.Lock()
 	defer s.queueMu.Unlock()
-	s.marking = false
+	arrived := s.engine.wall().Add(-maxLag)
 	for _, it := range s.items {
 		if it.trail != nil {
 			it.catchUp(true)
 		}
+		if s.marking && it.remote != nil && !it.hears {
+			it.mayLag(arrived)
+		}
 	}
+	s.marking = false
 }
 
 // expects notes the sequence number that a client which has just arrived expects next. If it is
