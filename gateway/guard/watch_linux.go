@@ -23,8 +23,9 @@ const (
 	// connection end before that, and connects at once, loses its SYN and waits a second for the
 	// next. The new holder ends the wait as soon as it has the address.
 	moveTime = 200 * time.Millisecond
-	// lapseTime is that where the right has run out: the leader adds its margin for clocks.
-	lapseTime = time.Second
+	// lapseTime is that where the right has run out: the leader adds its margin for clocks, and may
+	// have to be elected first.
+	lapseTime = 1500 * time.Millisecond
 	// maxOrder bounds a message, in bytes.
 	maxOrder = 16 << 10
 )
