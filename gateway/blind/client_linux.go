@@ -75,7 +75,7 @@ func (s *Site) startClient(kind Client) error {
 	if err != nil {
 		return err
 	}
-	defer theirs.Close()
+	defer func() { _ = theirs.Close() }()
 	c.cmd.Stdout, c.out, c.answers = theirs, out, bufio.NewReader(out)
 	if err := s.start(c.cmd, kind.String()); err != nil {
 		return errors.Join(err, out.Close())

@@ -116,7 +116,7 @@ func (s *Site) start(cmd *exec.Cmd, name string) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }()
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	// That signal comes when the thread that has started it ends, as those of lan.Host.Do do.
 	started := make(chan error)

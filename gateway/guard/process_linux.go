@@ -34,8 +34,8 @@ func startProcess(command []string) (*process, error) {
 		return nil, err
 	}
 	ours, theirs := os.NewFile(uintptr(ends[0]), "guard"), os.NewFile(uintptr(ends[1]), "member")
-	defer ours.Close()
-	defer theirs.Close()
+	defer func() { _ = ours.Close() }()
+	defer func() { _ = theirs.Close() }()
 	line, err := lineOf(ours)
 	if err != nil {
 		return nil, err

@@ -53,7 +53,7 @@ func Run(in *os.File, logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	defer line.Close()
+	defer func() { _ = line.Close() }()
 	w := &watch{logger: logger, sockets: map[uint64]copied{}}
 	defer w.letting.Wait()
 	text, rights := make([]byte, maxOrder), make([]byte, unix.CmsgSpace(4))
