@@ -138,12 +138,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.relay = relay.New(p.raft)
-	m.writes = gateway.NewWrites(p.raft)
-	p.tunnels = p.newTunnels(m)
-	p.newMirror(m)
-	m.inspector = gateway.NewInspector(p.raft)
-	m.guard, m.holder.peers = guard.New(s.guard, p.logger), address.NewPeers(p.raft)
+	p.registerPeerServices(m)
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
 	}
@@ -193,6 +188,16 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	return m, p.openAddress(m)
+}
+
+// registerPeerServices makes what answers other members. That must be before the node opens the port.
+func (p *parts) registerPeerServices(m *Member) {
+	m.relay = relay.New(p.raft)
+	m.writes = gateway.NewWrites(p.raft)
+	p.tunnels = p.newTunnels(m)
+	p.newMirror(m)
+	m.inspector = gateway.NewInspector(p.raft)
+	m.guard, m.holder.peers = guard.New(p.settings.guard, p.logger), address.NewPeers(p.raft)
 }
 
 // newManager makes the manager of the member's ServiceLevel.

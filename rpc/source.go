@@ -15,7 +15,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
-// ReasonSourceUnavailable: the server that was asked for does not answer, or can't read the source.
+// ReasonSourceUnavailable says that a server does not answer, or can't read the source.
 const ReasonSourceUnavailable = "SOURCE_UNAVAILABLE"
 
 // sourceService shows the sources. But for ListSources it goes by this member's state, so that it

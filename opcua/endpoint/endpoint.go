@@ -263,6 +263,13 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("opcua: %w", err), e.server.Shutdown(context.Background()))
 	}
+	e.startFollowing(events)
+	return e, nil
+}
+
+// startFollowing starts what keeps the nodes up to date.
+func (e *Endpoint) startFollowing(events EventStream) {
+	cfg := &e.cfg
 	ctx, cancel := context.WithCancel(context.Background())
 	e.cancel = cancel
 	e.level.last = cfg.Redundancy.Level() // What is before the beginning is no news.
@@ -282,7 +289,6 @@ func New(cfg Config) (*Endpoint, error) {
 		e.lookAtOrigins() // For the first client.
 		e.running.Go(func() { e.followOrigins(ctx) })
 	}
-	return e, nil
 }
 
 // makeSpace makes the address space: the table in front, the collections, and the standard's nodes behind them.

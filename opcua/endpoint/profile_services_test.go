@@ -149,7 +149,7 @@ func checkCertificate(t *testing.T, s *surveyed) {
 		"valid now":             time.Now().After(c.NotBefore) && time.Now().Before(c.NotAfter),
 		"of the ApplicationUri": len(c.URIs) == 1 && c.URIs[0].String() == offer.Server.ApplicationURI,
 		"of the host":           c.VerifyHostname("127.0.0.1") == nil,
-		"of an organisation":    c.Subject.CommonName != "" && len(c.Subject.Organization) > 0,
+		"of an organisation":    c.Subject.CommonName != "" && len(c.Subject.Organization) > 0, //nolint:misspell // The field of pkix.Name.
 		"for a server":          c.KeyUsage&usage == usage && slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth),
 	} {
 		if !holds {
