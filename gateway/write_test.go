@@ -179,8 +179,10 @@ func TestOrderThatComesLate(t *testing.T) {
 	}
 	r.m1.give(time.Hour)
 	meddle(func(o *peerv1.WriteOrder) { // It is on its way for longer than its client waits.
+		client, cancel := context.WithTimeout(t.Context(), moment)
+		defer cancel()
 		o.Within = durationpb.New(moment)
-		time.Sleep(moment)
+		<-client.Done()
 	})
 	wantWritten(t, r.m2.count(testkit.Patience, 1), ua.StatusBadNoCommunication)
 	meddle(func(*peerv1.WriteOrder) { // The right moves meanwhile.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gopcua/opcua/ua"
@@ -59,6 +60,7 @@ func TestRemoteWritesAndCallsKeepTheirOrder(t *testing.T) {
 		if !slices.Equal(written, []ua.StatusCode{ua.StatusGoodClamped, ua.StatusBadNodeIDUnknown}) {
 			t.Errorf("got %v", written)
 		}
+		synctest.Wait() // For the audit events.
 		if !slices.Equal(w.done, []string{"ada 3s", "ada 2s", "ada 1s"}) {
 			t.Errorf("done: %q", w.done)
 		}
