@@ -141,7 +141,7 @@ var arrows = []struct {
 	{"gateway/blind", []string{"proto", "gateway/testbed"}, "it knows members by their public APIs only"},
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},
 	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/blind", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
-	{"bench/gateway", []string{"proto", "devgroup", "pki", "bench/process", "opcua/session", "gateway/plant", "gateway/blind"}, "it knows members by their public APIs only"},
+	{"bench/gateway", []string{"proto", "devgroup", "bench/process", "opcua/session", "gateway/plant", "gateway/blind"}, "it knows members by their public APIs only"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"proto", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{

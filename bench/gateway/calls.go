@@ -30,7 +30,7 @@ func measureCalls(ctx context.Context, o options) error {
 	return atSite(ctx, o, 0, func(s *site) error {
 		var at [3]client
 		for i, url := range []string{s.sourceURL, s.group.Members[0].OPCUA, s.group.Members[1].OPCUA} {
-			c, err := s.open(ctx, url, false)
+			c, err := s.open(ctx, url, url != s.sourceURL)
 			if err != nil {
 				return err
 			}

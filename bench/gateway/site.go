@@ -3,13 +3,16 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gopcua/opcua/id"
@@ -19,13 +22,13 @@ import (
 	"quorate/devgroup"
 	"quorate/gateway/plant"
 	"quorate/opcua/session"
-	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
 const (
 	// sourceOffset is the source's port, from the base port.
 	sourceOffset = 30
+	operator     = "bench"
 	startLimit   = time.Minute
 	pollInterval = 50 * time.Millisecond
 )
@@ -36,6 +39,7 @@ type site struct {
 	sourceURL string
 	group     *devgroup.Group
 	data      string
+	password  string // of the operator
 }
 
 func beSource(o options) error {
@@ -71,6 +75,12 @@ func atSite(ctx context.Context, o options, counters int, measure func(*site) er
 		return err
 	}
 	defer func() { err = errors.Join(err, s.group.Stop()) }()
+	s.password = rand.Text()
+	add := exec.CommandContext(ctx, o.quorate, "pki", "user", "add", operator, "--group", "--role", "operator", "--password-file", "-", "--addr", s.group.Members[0].GRPC)
+	add.Stdin = strings.NewReader(s.password)
+	if said, err := add.CombinedOutput(); err != nil {
+		return fmt.Errorf("add the operator: %w: %s", err, said)
+	}
 	if err := s.publish(ctx); err != nil {
 		return err
 	}
@@ -104,17 +114,12 @@ type client struct {
 
 func (c client) node(tag string) *ua.NodeID { return ua.NewStringNodeID(c.index, tag) }
 
-// open returns once the plant's tags are good at a URL. A signed session can transfer its
+// open returns once the plant's tags are good at a URL. The operator may write, and can transfer his
 // subscriptions, so members keep them at their peers.
-func (s *site) open(ctx context.Context, url string, signed bool) (c client, err error) {
+func (s *site) open(ctx context.Context, url string, asOperator bool) (c client, err error) {
 	o := session.Options{Policy: session.None, RequestTimeout: startLimit, SessionTimeout: 10 * time.Minute}
-	if signed {
-		own, err := pki.OwnApplication(filepath.Join(s.data, "client"), "urn:quorate:bench", []string{"127.0.0.1"}, time.Now())
-		if err != nil {
-			return c, err
-		}
-		o.Policy, o.Mode = session.Basic256Sha256, session.Sign
-		o.Certificate, o.Key = own.Certificate()
+	if asOperator {
+		o.User, o.Password = operator, s.password
 	}
 	if c.Session, err = session.Open(ctx, url, o); err != nil {
 		return c, err
