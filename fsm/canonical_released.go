@@ -22,6 +22,7 @@ var deviations = map[protoreflect.FullName]deviation{
 	"quorate.v1.Topology":   {later: fieldNames{"origins", "subtrees"}},
 	"quorate.v1.Generation": {later: fieldNames{"swapped_by"}},
 	"quorate.v1.ApplyLease": {marks: fieldNames{"rollout"}},
+	"quorate.v1.Serving":    {later: fieldNames{"lease_time", "farewell_hash"}},
 	"quorate.v1.RedundancyPolicies": {later: fieldNames{
 		"apply", "stand_in", "quorum_loss", "failover", "failover_after", "evict_clients", "hot_backups_healthy", "levels",
 	}, latest: fieldNames{"lease_time"}},
