@@ -40,6 +40,7 @@ func (p *parts) openHistory(m *Member) (*history.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.history = store
 	p.undo = append(p.undo, func() error { store.Close(); return nil })
 	return store, telemetry.Register(m.metrics, store.Dropped,
 		telemetry.Counter("quorate_gateway_history_dropped_total", "Values that the history lacks, because they came faster than they could be written.",

@@ -102,7 +102,9 @@ func TestDriftOfAStandbyIsFoundAndTold(t *testing.T) {
 	}
 	for _, request := range []*quoratev1.DiffSourceRequest{{Source: "tanks"}, {Source: "tanks", A: first.URL, B: second.URL}} {
 		diff, err := service.DiffSource(t.Context(), request)
-		got := slices.DeleteFunc(differenceLines(diff.GetDifferences()), func(line string) bool { return strings.Contains(line, "Counter") })
+		got := slices.DeleteFunc(differenceLines(diff.GetDifferences()), func(line string) bool {
+			return strings.Contains(line, "Counter") || strings.Contains(line, "StartOf") // Each archive begins when its source does.
+		})
 		if !slices.Equal(got, want) || diff.GetA().GetPartial() {
 			t.Errorf("%v: %q, %v", request, got, err)
 		}

@@ -23,6 +23,7 @@ import (
 	"quorate/gateway"
 	"quorate/gateway/address"
 	"quorate/gateway/guard"
+	"quorate/gateway/history"
 	"quorate/gateway/mirror"
 	"quorate/leases"
 	"quorate/node"
@@ -60,6 +61,7 @@ type Member struct {
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
+	history *history.Store // nil where none is kept
 	mirror  *mirror.Carrier
 	sources *sourceFeed
 	login   sourceLogin

@@ -58,6 +58,9 @@ func (m *Member) Stop(ctx context.Context) error {
 	errs := []error{named("opcua", m.opcua.Shutdown(ctx))}
 	m.writes.Close()
 	m.gateway.Close()
+	if m.history != nil {
+		m.history.Close()
+	}
 	m.page.Close() // Its streams have no end by themselves.
 	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)), named("origins", m.closeOrigins()))
 	m.stopManager()

@@ -29,6 +29,7 @@ const server = new OPCUAServer({
   port: o.port,
   host: o.host,
   hostname: o.host,
+  alternateHostname: [o.host], // So that its certificate names it.
   serverInfo: { applicationUri: `urn:testbed:${o.host}:${o.port}` },
   serverCertificateManager: await manager("pki"),
   userCertificateManager: await manager("users"),
