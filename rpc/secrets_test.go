@@ -42,7 +42,8 @@ func TestSecretsAreMarked(t *testing.T) {
 	telling := regexp.MustCompile(`session|secret|password|token|private|key$`)
 	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|ApplyLease\.key|(Private)?PropertiesEntry\.key|private_properties)$`) // Private properties: TestPrivatePropertiesAreNotForViewers.
 	// An origin has the names of secrets, and the public half of an S3 key: TestMisplacedPasswordGoesNowhere.
-	names := regexp.MustCompile(`Origin\.(\w+_secret|access_key)$`)
+	// So has a source the name of one.
+	names := regexp.MustCompile(`(Origin|\.Source)\.(\w+_secret|access_key)$`)
 	seen := map[protoreflect.FullName]bool{}
 	secrets := 0
 	var walk func(d protoreflect.MessageDescriptor)

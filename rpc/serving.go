@@ -26,14 +26,14 @@ func (s *servingService) ListServing(ctx context.Context, request *quoratev1.Lis
 }
 
 // GetRight says whether this member has the right to serve now.
-func (s *servingService) GetRight(context.Context, *quoratev1.GetRightRequest) (*quoratev1.GetRightResponse, error) {
+func (s *servingService) GetRight(_ context.Context, request *quoratev1.GetRightRequest) (*quoratev1.GetRightResponse, error) {
 	id, state := s.server.config.Node.ID(), s.server.config.Node.Local().State
 	set, _, _ := state.Server(id)
 	response := &quoratev1.GetRightResponse{
 		Header: &quoratev1.ResponseHeader{Member: id, Revision: state.Revision(), Generation: state.CurrentGeneration().GetNumber()},
 		Set:    set.GetId(),
 	}
-	if ask := s.server.config.Right; ask != nil {
+	if ask := s.server.config.Right; ask != nil && (request.GetSet() == "" || request.GetSet() == set.GetId()) {
 		if right := ask(); right.Held {
 			response.HeldFor = durationpb.New(right.For)
 		}

@@ -53,8 +53,8 @@ within 2 s. If the program ends by itself, so does this command.`,
 			start: func() (program, error) { return startProgram(words, o.std) },
 			say:   func(text string) { _, _ = fmt.Fprintf(o.std.err, "quorate run: %s: %s\n", id, text) },
 			ask: func(ctx context.Context) (time.Duration, error) {
-				answer, err := service.GetRight(ctx, &quoratev1.GetRightRequest{})
-				if answer.GetSet() != set || answer.GetHeader().GetMember() != id {
+				answer, err := service.GetRight(ctx, &quoratev1.GetRightRequest{Set: set})
+				if answer.GetHeader().GetMember() != id {
 					return 0, err
 				}
 				return answer.GetHeldFor().AsDuration(), nil

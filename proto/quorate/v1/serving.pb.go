@@ -350,7 +350,9 @@ func (x *ListServingResponse) GetServing() []*Serving {
 }
 
 type GetRightRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only the right of this set counts. Empty is any.
+	Set           string `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +385,13 @@ func (x *GetRightRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetRightRequest.ProtoReflect.Descriptor instead.
 func (*GetRightRequest) Descriptor() ([]byte, []int) {
 	return file_quorate_v1_serving_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GetRightRequest) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
 }
 
 type GetRightResponse struct {
@@ -598,8 +607,9 @@ const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"x\n" +
 	"\x13ListServingResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12-\n" +
-	"\aserving\x18\x02 \x03(\v2\x13.quorate.v1.ServingR\aserving\"\x11\n" +
-	"\x0fGetRightRequest\"\x8e\x01\n" +
+	"\aserving\x18\x02 \x03(\v2\x13.quorate.v1.ServingR\aserving\",\n" +
+	"\x0fGetRightRequest\x12\x19\n" +
+	"\x03set\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18@R\x03set\"\x8e\x01\n" +
 	"\x10GetRightResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\tR\x03set\x124\n" +
