@@ -39,10 +39,12 @@ func TestGuideWorksAsTyped(t *testing.T) {
 
 	promised := map[string]string{
 		"member list":       `(?m)^m1 +\S+ +reachable +line-a +Primary +255 `,
+		"source ls":         `(?m)^line-a +tanks +m2 +Connect`,
+		"ua failover":       `(?m)^cut-over .* to urn:quorate:demo:m2 (?s:.*)^ns=4;s=Line.Counter +\d+ +Good `,
 		"ua read":           `(?m)^i=2267 +255 +Good `,
 		"lease begin":       `(?m)^m1 +line-a +1 +open `,
 		"lease end":         `(?m)^m1 +line-a +1 +ended `,
-		"ua watch":          `(?m)^i=2267 +100 +Good .*\n(?s:.*)^i=2267 +80 +Good `,
+		"ua watch":          `(?m)^i=2267 +100 +Good .*\n(?s:.*)^i=2267 +210 +Good `,
 		"kill -9":           ``,
 		"serve --config":    `(?m)msg="service level moved".* to=180 band=Recovering`,
 		"topology plan":     `(?m)^sets\[line-a\]\.servers\[m1\]\.role +Primary +Backup$`,
@@ -69,7 +71,7 @@ func TestGuideWorksAsTyped(t *testing.T) {
 	if !strings.HasPrefix(export, "export QUORATE_ADDR=") {
 		t.Fatalf("the first step is %q", export)
 	}
-	var watch, serve *typed
+	var watch, tag, serve *typed
 	for _, step := range steps[1:] {
 		verb := ""
 		for v := range promised {
@@ -86,20 +88,26 @@ func TestGuideWorksAsTyped(t *testing.T) {
 		switch verb {
 		case "ua watch":
 			watch = command
+			watch.hasValue()
+		case "ua failover":
+			tag = command
+			tag.hasValue()
 		case "serve --config":
 			serve = command
 			serve.shows()
 		case "kill -9":
 			command.ends()
 			watch.shows()
+			tag.shows()
 		default:
 			command.ends()
 		}
 	}
-	if watch == nil || serve == nil {
+	if watch == nil || tag == nil || serve == nil {
 		t.Fatal("the guide shows no watch, or no restart")
 	}
 	watch.interrupt()
+	tag.interrupt()
 	serve.interrupt()
 	for verb := range promised {
 		t.Errorf("the guide does not show %q", verb)
@@ -147,6 +155,7 @@ func typeIn(ctx context.Context, t *testing.T, text string, pattern *regexp.Rege
 	c.command.Stdout, c.command.Stderr = c.output, c.output
 	// As a terminal does, an interrupt reaches the shell and what it runs.
 	c.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.command.Cancel = func() error { return syscall.Kill(-c.command.Process.Pid, syscall.SIGKILL) }
 	if err := c.command.Start(); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
@@ -160,6 +169,12 @@ func (c *typed) ends() {
 	if err := <-c.done; err != nil || !c.pattern.Match(c.output.bytes()) {
 		c.t.Errorf("%s: %v; it printed, without %s,\n%s", c.text, err, c.pattern, c.output.bytes())
 	}
+}
+
+// hasValue waits for the first value of a command that watches, as a person would before going on.
+func (c *typed) hasValue() {
+	c.t.Helper()
+	testkit.Eventually(c.t, c.text+" shows a value", func() bool { return bytes.Contains(c.output.bytes(), []byte(" Good ")) })
 }
 
 // shows waits until a command that stays has printed what is promised.
