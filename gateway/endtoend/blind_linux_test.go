@@ -73,7 +73,9 @@ func TestBlindClientMissesNothing(t *testing.T) {
 	}
 }
 
-func median(gaps []time.Duration) time.Duration { return slices.Sorted(slices.Values(gaps))[len(gaps)/2] }
+func median(gaps []time.Duration) time.Duration {
+	return slices.Sorted(slices.Values(gaps))[len(gaps)/2]
+}
 
 func showBlindLogs(t *testing.T, dir string) {
 	if !t.Failed() || *blindLogs != "" {
