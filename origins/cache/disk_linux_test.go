@@ -93,7 +93,15 @@ func smallDisk(t *testing.T, options string) string {
 	return ""
 }
 
-func TestATenthOfTheDiskStaysFree(t *testing.T) {
+func TestALargeDiskKeepsNoMoreFreeThanTheLogNeeds(t *testing.T) {
+	for size, want := range map[int64]int64{10 << 30: 1 << 30, 20 << 30: maxReserve, 4 << 40: maxReserve} {
+		if got := reserve(size); got != want {
+			t.Errorf("of %d bytes %d stay free, want %d", size, got, want)
+		}
+	}
+}
+
+func TestATenthOfASmallDiskStaysFree(t *testing.T) {
 	const size = 20 << 20
 	dir := smallDisk(t, fmt.Sprint("size=", size))
 	if dir == "" {

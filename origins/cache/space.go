@@ -8,20 +8,25 @@ import (
 )
 
 const (
-	// freeShare says that one in so many bytes of the disk stay free, for the Raft log above all.
-	freeShare = 10
+	// One in freeShare bytes of the disk stays free, for the Raft log above all. The log and its
+	// snapshots don't grow with the disk, so maxReserve is enough on a large one.
+	freeShare  = 10
+	maxReserve = 2 << 30
 	// Others fill the disk too, so reads look at it, but seldom, and do little about it at a time.
 	trimInterval     = time.Second
 	evictionsPerRead = 64
 )
 
-var errNoRoom = errors.New("less than a tenth of the disk would be free")
+var errNoRoom = errors.New("the disk is nearly full: the cache leaves a tenth of it free, or 2 GiB if that is less")
 
-// Trim evicts until a tenth of the disk is free, or only what is kept is left. Writes and reads do
+// reserve is how many bytes stay free on a disk of a size.
+func reserve(size int64) int64 { return min(size/freeShare, maxReserve) }
+
+// Trim evicts until the disk's reserve is free, or only what is kept is left. Writes and reads do
 // that by themselves: call it now and then, so that a cache that nobody uses gives way too.
 func (c *Cache) Trim() { c.makeRoom(2 * MaxValues) }
 
-// makeRoom evicts up to so many values, and says whether a tenth of the disk stays free after the
+// makeRoom evicts up to so many values, and says whether the disk's reserve stays free after the
 // writes that are under way.
 func (c *Cache) makeRoom(evictions int) bool {
 	var disk syscall.Statfs_t
@@ -29,8 +34,9 @@ func (c *Cache) makeRoom(evictions int) bool {
 		return true // the write will tell
 	}
 	// The size is that by which df counts: blocks that are reserved for others are no part of it.
-	size := disk.Blocks - disk.Bfree + disk.Bavail
-	lack := (int64(size/freeShare)-int64(disk.Bavail))*int64(disk.Bsize) + c.writing.Load() //nolint:unconvert // Bsize differs by system.
+	block := int64(disk.Bsize) //nolint:unconvert // Bsize differs by system.
+	size := int64(disk.Blocks-disk.Bfree+disk.Bavail) * block
+	lack := reserve(size) - int64(disk.Bavail)*block + c.writing.Load()
 	if lack <= 0 {
 		return true
 	}
