@@ -26,6 +26,7 @@ if (o.atOnce) {
 const tally = { values: 0, missing: 0, repeated: 0, marked: 0, bad: 0, lowest: 0, returns: [] };
 const last = new Array(o.tags).fill(-1);
 let lost = false;
+let noted = -1; // the number after the last gap
 client.on("connection_lost", () => (lost = true));
 for (const event of ["connection_lost", "backoff", "after_reconnection", "connection_reestablished"]) client.on(event, () => note(event));
 
@@ -43,7 +44,7 @@ function count(value, tag) {
   }
   if (last[tag] >= 0 && number > last[tag] + 1) {
     tally.missing += number - last[tag] - 1;
-    if (tag === 0) note("got", number, value.statusCode.name, "after", last[tag]);
+    if (number !== noted) note("tag", tag, "got", (noted = number), value.statusCode.name, "after", last[tag]);
   }
   last[tag] = number;
   if (lost) {

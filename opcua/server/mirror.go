@@ -19,6 +19,8 @@ const (
 	beatInterval = 500 * time.Millisecond
 	// resendAfter is how soon a subscription is offered again to a peer that has no shadow of it.
 	resendAfter = 5 * time.Second
+	// holdTapsFor is how long a subscription that has moved to a peer may take to come back as a shadow.
+	holdTapsFor = 2 * resendAfter
 )
 
 // MirrorConfig says how long messages wait for a peer that is silent. Its functions must be cheap,

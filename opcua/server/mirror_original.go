@@ -208,10 +208,33 @@ func (s *subscription) surrender(to lineage) bool {
 	p := s.owner.Load()
 	clear(s.copy.known) // The shadows are the other's now.
 	p.queueStatusChange(s, ua.StatusGoodSubscriptionTransferred)
+	s.holdTaps()
 	p.end(s)
 	p.serveEnded()
 	return true
 }
+
+// holdTaps keeps the items at the sources until the subscription is back as a shadow. To make them
+// anew would leave a gap in their values, just when the client is about to return.
+func (s *subscription) holdTaps() {
+	e := s.engine
+	var taps []Tap
+	for _, it := range s.items {
+		if it.remote != nil && it.mode != ua.MonitoringModeDisabled {
+			taps = append(taps, e.feed.Tap(it.want(it.read, it.filter, it.remote.events), noSink{}))
+		}
+	}
+	e.schedule.set(&timer{order: orderSample, fire: func(time.Duration) {
+		for _, tap := range taps {
+			tap.Close()
+		}
+	}}, e.schedule.now()+holdTapsFor)
+}
+
+type noSink struct{}
+
+func (noSink) Value(Sample)        {}
+func (noSink) Event([]*ua.Variant) {}
 
 // unmirror tells the peers of the end. Where the server sends its clients away the shadows stay.
 func (s *subscription) unmirror() {

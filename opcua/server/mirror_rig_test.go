@@ -23,6 +23,7 @@ type tagFeed struct {
 	mu     sync.Mutex
 	taps   map[space.Key][]*tagTap
 	values map[space.Key]*ua.DataValue
+	ended  int // how often a tag has lost its last tap
 }
 
 type tagTap struct {
@@ -55,6 +56,9 @@ func (t *tagTap) Close() {
 	t.feed.mu.Lock()
 	defer t.feed.mu.Unlock()
 	t.feed.taps[t.node] = slices.DeleteFunc(t.feed.taps[t.node], func(o *tagTap) bool { return o == t })
+	if len(t.feed.taps[t.node]) == 0 {
+		t.feed.ended++
+	}
 }
 
 func (f *tagFeed) give(tag int, dv *ua.DataValue) {

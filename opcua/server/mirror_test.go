@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/opcua/space"
+
 	"github.com/gopcua/opcua/ua"
 )
 
@@ -136,6 +138,24 @@ func TestValuesThatTheFirstServerLostAreAtTheSecond(t *testing.T) {
 		client.move(b, true)
 		client.run(100 * time.Millisecond)
 		client.wantSeen(0, seen{1, false}, seen{-1, false}, seen{2, false}, seen{3, false})
+	})
+}
+
+func TestItemsStayAtTheSourceWhileASubscriptionBecomesAShadow(t *testing.T) {
+	inTwins(t, func(t *testing.T, w *twins) {
+		a, b, _ := w.pair(MirrorConfig{})
+		sub, _ := a.watchTags(1, 10, both)
+		client := a.rover(t, sub)
+		client.run(100 * time.Millisecond)
+		client.move(b, true)
+		client.run(100 * time.Millisecond)
+		a.wantShadows(1)
+		pass(holdTapsFor)
+		a.feed.mu.Lock()
+		defer a.feed.mu.Unlock()
+		if taps := len(a.feed.taps[space.KeyOf(tagID(0))]); a.feed.ended != 0 || taps != 1 {
+			t.Errorf("the tag has ended %d times and has %d taps, want never and the shadow's", a.feed.ended, taps)
+		}
 	})
 }
 
