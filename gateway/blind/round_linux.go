@@ -103,7 +103,9 @@ func (s *Site) inflict(ctx context.Context, fault Fault, begin bool) error {
 		return primary.cmd.Process.Kill()
 	case fault == Kill:
 		_ = primary.cmd.Wait() // It was killed.
-		return s.serve(primary)
+		// The source would feed its subscription for another minute, and kills come every few seconds:
+		// with a dozen of those it does nothing else.
+		return errors.Join(s.source.Do(nil, "forget"), s.serve(primary))
 	case fault == Cut && begin:
 		return primary.host.Cut()
 	case fault == Cut:

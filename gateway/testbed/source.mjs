@@ -130,6 +130,9 @@ const commands = {
     o.password = secret;
     for (const s of Object.values(server.engine._sessions)) server.engine.closeSession(s.authenticationToken, true, "Forcing");
   },
+  forget: () => {
+    for (const s of Object.values(server.engine._sessions)) if (!s.channel?.isOpened) server.engine.closeSession(s.authenticationToken, true, "Forcing");
+  },
   refused: () => refused,
   items: () => Object.values(server.engine._sessions).reduce((n, s) => n + s.currentMonitoredItemCount, 0),
 };

@@ -170,6 +170,7 @@ func (s *Source) Stop() {
 //	event TEXT               raises one at Line
 //	written                  returns what was written to Register, in order
 //	password TEXT            is that of User from now on; all sessions are closed
+//	forget                   closes the sessions that have lost their connection
 //	refused                  returns the number of logins that were refused
 //	items                    returns the number of monitored items
 func (s *Source) Do(result any, command ...any) error {
