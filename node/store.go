@@ -87,8 +87,23 @@ func openStorage(dir, kind string, logger *slog.Logger) (_ *Storage, err error) 
 	if err := syncDirectory(dir); err != nil {
 		return nil, err
 	}
+	removeUnfinishedSnapshots(dir, logger)
 	s.Snapshots, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, telemetry.HCLog(logger.With("component", "snapshots")))
 	return s, err
+}
+
+// removeUnfinishedSnapshots removes what a crash has left of them, which raft would keep for ever.
+func removeUnfinishedSnapshots(dir string, logger *slog.Logger) {
+	dir = filepath.Join(dir, "snapshots")
+	entries, _ := os.ReadDir(dir) // The store says what is wrong with it.
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) != ".tmp" {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(dir, entry.Name())); err != nil {
+			logger.Warn("an unfinished snapshot is not removed", "error", err)
+		}
+	}
 }
 
 // syncDirectory makes the names in a directory durable.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -159,6 +161,23 @@ func TestRestartKeepsEverything(t *testing.T) {
 			t.Errorf("the request is forgotten: %v, %v", again, err)
 		}
 	})
+}
+
+func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
+	dir := t.TempDir()
+	whole := filepath.Join(dir, "snapshots", "2-10-1700000000000")
+	unfinished := filepath.Join(dir, "snapshots", "2-20-1700000001000.tmp")
+	if err := errors.Join(os.MkdirAll(whole, 0o700), os.MkdirAll(unfinished, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	s, err := openStorage(dir, LogStoreBolt, testLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if left, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*")); len(left) != 1 || left[0] != whole {
+		t.Errorf("left are %v, want %s alone", left, whole)
+	}
 }
 
 func TestTheOtherKindOfStoreIsRefused(t *testing.T) {
