@@ -202,9 +202,13 @@ func (c *chaos) repeatUnseen(ctx context.Context) {
 		if ctx.Err() != nil || slices.ContainsFunc(c.reports, func(r nemesis.Report) bool { return r.Kind == kind.Name && r.Effect != "" }) {
 			continue
 		}
+		// What it breaks may be missing yet: members that were restarted often have no snapshot.
 		one, cancel := context.WithTimeout(ctx, readyLimit)
-		if r := nemesis.Once(one, c.world, kind, c.log.Since); r.Text != "" || r.Error != "" {
-			c.faulted(r)
+		for again := true; again; again = traffic.Rest(one, time.Second) {
+			if r := nemesis.Once(one, c.world, kind, c.log.Since); r.Text != "" || r.Error != "" {
+				c.faulted(r)
+				break
+			}
 		}
 		cancel()
 	}

@@ -190,7 +190,7 @@ func fsyncError(ctx context.Context, w *World) (*Fault, error) {
 // logs and snapshots are the files of a member that have what must not be lost.
 var (
 	logs      = []string{"raft/log.db", "raft/wal/*.wal"}
-	snapshots = []string{"raft/snapshots/*/state.bin"}
+	snapshots = []string{"raft/snapshots/*[0-9]/state.bin"} // One that is being written ends in .tmp.
 )
 
 // noticeLimit is how long a member may take to notice that its files are damaged.
