@@ -3,7 +3,11 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = GatewayVersion
+const CommandVersion = AccessVersion
+
+// AccessVersion is the command version that brought revocations, the audit trail and the quotas of
+// instances.
+const AccessVersion = 9
 
 // resources lists all parts of the state. Snapshots and the digest have them in this order, so a
 // new one goes to the end.
