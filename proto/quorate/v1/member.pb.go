@@ -11,6 +11,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -180,6 +181,12 @@ type Member struct {
 	WaitsFor string `protobuf:"bytes,29,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	// What the member that was asked has on its disk of how far this one was. A data directory that has less is found to be old.
 	KnownRevision uint64 `protobuf:"varint,30,opt,name=known_revision,json=knownRevision,proto3" json:"known_revision,omitempty"`
+	// The certificates that it goes by: its own and their authorities.
+	Certificates []*MemberCertificate `protobuf:"bytes,40,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	// Its latest handshakes with other members, where they failed for a certificate.
+	Refusals []*HandshakeRefusal `protobuf:"bytes,41,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// For people: why it and other members refuse each other; empty if they don't. It may answer even so.
+	Refused       string `protobuf:"bytes,42,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +431,187 @@ func (x *Member) GetKnownRevision() uint64 {
 	return 0
 }
 
+func (x *Member) GetCertificates() []*MemberCertificate {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+func (x *Member) GetRefusals() []*HandshakeRefusal {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *Member) GetRefused() string {
+	if x != nil {
+		return x.Refused
+	}
+	return ""
+}
+
+// MemberCertificate is a certificate whose end would stop a member.
+type MemberCertificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// tls, tls-authority, opcua or opcua-authority.
+	Use     string `protobuf:"bytes,1,opt,name=use,proto3" json:"use,omitempty"`
+	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	// In hex.
+	Serial   string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
+	NotAfter *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	// By the member's clock: 30, 7 or 1 when it ends within so many days or has ended, else 0.
+	EndsWithinDays uint32 `protobuf:"varint,5,opt,name=ends_within_days,json=endsWithinDays,proto3" json:"ends_within_days,omitempty"`
+	Expired        bool   `protobuf:"varint,6,opt,name=expired,proto3" json:"expired,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *MemberCertificate) Reset() {
+	*x = MemberCertificate{}
+	mi := &file_quorate_v1_member_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberCertificate) ProtoMessage() {}
+
+func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_member_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberCertificate.ProtoReflect.Descriptor instead.
+func (*MemberCertificate) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MemberCertificate) GetUse() string {
+	if x != nil {
+		return x.Use
+	}
+	return ""
+}
+
+func (x *MemberCertificate) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *MemberCertificate) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *MemberCertificate) GetNotAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotAfter
+	}
+	return nil
+}
+
+func (x *MemberCertificate) GetEndsWithinDays() uint32 {
+	if x != nil {
+		return x.EndsWithinDays
+	}
+	return 0
+}
+
+func (x *MemberCertificate) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
+// HandshakeRefusal says that one member does not accept the certificate of another.
+type HandshakeRefusal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member that refuses.
+	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	// The member whose certificate is refused.
+	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Set where the certificate may be sound, and the one that refuses may lack its authority.
+	AuthorityInDoubt bool `protobuf:"varint,4,opt,name=authority_in_doubt,json=authorityInDoubt,proto3" json:"authority_in_doubt,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *HandshakeRefusal) Reset() {
+	*x = HandshakeRefusal{}
+	mi := &file_quorate_v1_member_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandshakeRefusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandshakeRefusal) ProtoMessage() {}
+
+func (x *HandshakeRefusal) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_member_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandshakeRefusal.ProtoReflect.Descriptor instead.
+func (*HandshakeRefusal) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *HandshakeRefusal) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *HandshakeRefusal) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *HandshakeRefusal) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *HandshakeRefusal) GetAuthorityInDoubt() bool {
+	if x != nil {
+		return x.AuthorityInDoubt
+	}
+	return false
+}
+
 // PeerStatus is what a server last saw of another server of its set.
 type PeerStatus struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -444,7 +632,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_quorate_v1_member_proto_msgTypes[1]
+	mi := &file_quorate_v1_member_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +644,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[1]
+	mi := &file_quorate_v1_member_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +657,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PeerStatus) GetServer() string {
@@ -551,7 +739,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[2]
+	mi := &file_quorate_v1_member_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +751,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[2]
+	mi := &file_quorate_v1_member_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +764,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListMembersRequest) GetRead() *ReadOptions {
@@ -596,7 +784,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[3]
+	mi := &file_quorate_v1_member_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +796,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[3]
+	mi := &file_quorate_v1_member_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +809,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListMembersResponse) GetHeader() *ResponseHeader {
@@ -648,7 +836,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[4]
+	mi := &file_quorate_v1_member_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +848,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[4]
+	mi := &file_quorate_v1_member_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +861,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -694,7 +882,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[5]
+	mi := &file_quorate_v1_member_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +894,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[5]
+	mi := &file_quorate_v1_member_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +907,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransferLeadershipResponse) GetHeader() *ResponseHeader {
@@ -747,7 +935,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[6]
+	mi := &file_quorate_v1_member_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +947,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[6]
+	mi := &file_quorate_v1_member_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +960,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddLearnerRequest) GetId() string {
@@ -800,7 +988,7 @@ type AddLearnerResponse struct {
 
 func (x *AddLearnerResponse) Reset() {
 	*x = AddLearnerResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[7]
+	mi := &file_quorate_v1_member_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +1000,7 @@ func (x *AddLearnerResponse) String() string {
 func (*AddLearnerResponse) ProtoMessage() {}
 
 func (x *AddLearnerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[7]
+	mi := &file_quorate_v1_member_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +1013,7 @@ func (x *AddLearnerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerResponse.ProtoReflect.Descriptor instead.
 func (*AddLearnerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AddLearnerResponse) GetHeader() *ResponseHeader {
@@ -851,7 +1039,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[8]
+	mi := &file_quorate_v1_member_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +1051,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[8]
+	mi := &file_quorate_v1_member_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +1064,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -895,7 +1083,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[9]
+	mi := &file_quorate_v1_member_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1095,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[9]
+	mi := &file_quorate_v1_member_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1108,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PromoteMemberResponse) GetHeader() *ResponseHeader {
@@ -939,7 +1127,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[10]
+	mi := &file_quorate_v1_member_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1139,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[10]
+	mi := &file_quorate_v1_member_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1152,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -983,7 +1171,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[11]
+	mi := &file_quorate_v1_member_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1183,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[11]
+	mi := &file_quorate_v1_member_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1196,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMemberResponse) GetHeader() *ResponseHeader {
@@ -1029,7 +1217,7 @@ type ReplaceMemberRequest struct {
 
 func (x *ReplaceMemberRequest) Reset() {
 	*x = ReplaceMemberRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[12]
+	mi := &file_quorate_v1_member_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1229,7 @@ func (x *ReplaceMemberRequest) String() string {
 func (*ReplaceMemberRequest) ProtoMessage() {}
 
 func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[12]
+	mi := &file_quorate_v1_member_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1242,7 @@ func (x *ReplaceMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplaceMemberRequest) GetId() string {
@@ -1080,7 +1268,7 @@ type ReplaceMemberResponse struct {
 
 func (x *ReplaceMemberResponse) Reset() {
 	*x = ReplaceMemberResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[13]
+	mi := &file_quorate_v1_member_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1280,7 @@ func (x *ReplaceMemberResponse) String() string {
 func (*ReplaceMemberResponse) ProtoMessage() {}
 
 func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[13]
+	mi := &file_quorate_v1_member_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1293,7 @@ func (x *ReplaceMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMemberResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplaceMemberResponse) GetHeader() *ResponseHeader {
@@ -1124,7 +1312,7 @@ type InitGroupRequest struct {
 
 func (x *InitGroupRequest) Reset() {
 	*x = InitGroupRequest{}
-	mi := &file_quorate_v1_member_proto_msgTypes[14]
+	mi := &file_quorate_v1_member_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1324,7 @@ func (x *InitGroupRequest) String() string {
 func (*InitGroupRequest) ProtoMessage() {}
 
 func (x *InitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[14]
+	mi := &file_quorate_v1_member_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1337,7 @@ func (x *InitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitGroupRequest.ProtoReflect.Descriptor instead.
 func (*InitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InitGroupRequest) GetVoters() []*InitGroupRequest_Voter {
@@ -1170,7 +1358,7 @@ type InitGroupResponse struct {
 
 func (x *InitGroupResponse) Reset() {
 	*x = InitGroupResponse{}
-	mi := &file_quorate_v1_member_proto_msgTypes[15]
+	mi := &file_quorate_v1_member_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1370,7 @@ func (x *InitGroupResponse) String() string {
 func (*InitGroupResponse) ProtoMessage() {}
 
 func (x *InitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[15]
+	mi := &file_quorate_v1_member_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1383,7 @@ func (x *InitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitGroupResponse.ProtoReflect.Descriptor instead.
 func (*InitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InitGroupResponse) GetHeader() *ResponseHeader {
@@ -1223,7 +1411,7 @@ type InitGroupRequest_Voter struct {
 
 func (x *InitGroupRequest_Voter) Reset() {
 	*x = InitGroupRequest_Voter{}
-	mi := &file_quorate_v1_member_proto_msgTypes[16]
+	mi := &file_quorate_v1_member_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1423,7 @@ func (x *InitGroupRequest_Voter) String() string {
 func (*InitGroupRequest_Voter) ProtoMessage() {}
 
 func (x *InitGroupRequest_Voter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[16]
+	mi := &file_quorate_v1_member_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1436,7 @@ func (x *InitGroupRequest_Voter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitGroupRequest_Voter.ProtoReflect.Descriptor instead.
 func (*InitGroupRequest_Voter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_member_proto_rawDescGZIP(), []int{14, 0}
+	return file_quorate_v1_member_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *InitGroupRequest_Voter) GetId() string {
@@ -1270,7 +1458,7 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xc8\b\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xdf\t\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\bsuffrage\x18\x02 \x01(\x0e2\x14.quorate.v1.SuffrageR\bsuffrage\x12\x16\n" +
@@ -1303,8 +1491,23 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"data_state\x18\x1c \x01(\x0e2\x15.quorate.v1.DataStateR\tdataState\x12\x1b\n" +
 	"\twaits_for\x18\x1d \x01(\tR\bwaitsFor\x12%\n" +
-	"\x0eknown_revision\x18\x1e \x01(\x04R\rknownRevisionB\x10\n" +
-	"\x0e_service_level\"\xed\x02\n" +
+	"\x0eknown_revision\x18\x1e \x01(\x04R\rknownRevision\x12A\n" +
+	"\fcertificates\x18( \x03(\v2\x1d.quorate.v1.MemberCertificateR\fcertificates\x128\n" +
+	"\brefusals\x18) \x03(\v2\x1c.quorate.v1.HandshakeRefusalR\brefusals\x12\x18\n" +
+	"\arefused\x18* \x01(\tR\arefusedB\x10\n" +
+	"\x0e_service_level\"\xd4\x01\n" +
+	"\x11MemberCertificate\x12\x10\n" +
+	"\x03use\x18\x01 \x01(\tR\x03use\x12\x18\n" +
+	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
+	"\x06serial\x18\x03 \x01(\tR\x06serial\x127\n" +
+	"\tnot_after\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12(\n" +
+	"\x10ends_within_days\x18\x05 \x01(\rR\x0eendsWithinDays\x12\x18\n" +
+	"\aexpired\x18\x06 \x01(\bR\aexpired\"\x80\x01\n" +
+	"\x10HandshakeRefusal\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12,\n" +
+	"\x12authority_in_doubt\x18\x04 \x01(\bR\x10authorityInDoubt\"\xed\x02\n" +
 	"\n" +
 	"PeerStatus\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x1c\n" +
@@ -1395,68 +1598,74 @@ func file_quorate_v1_member_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_member_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_quorate_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_quorate_v1_member_proto_goTypes = []any{
 	(Suffrage)(0),                      // 0: quorate.v1.Suffrage
 	(DataState)(0),                     // 1: quorate.v1.DataState
 	(*Member)(nil),                     // 2: quorate.v1.Member
-	(*PeerStatus)(nil),                 // 3: quorate.v1.PeerStatus
-	(*ListMembersRequest)(nil),         // 4: quorate.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 5: quorate.v1.ListMembersResponse
-	(*TransferLeadershipRequest)(nil),  // 6: quorate.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 7: quorate.v1.TransferLeadershipResponse
-	(*AddLearnerRequest)(nil),          // 8: quorate.v1.AddLearnerRequest
-	(*AddLearnerResponse)(nil),         // 9: quorate.v1.AddLearnerResponse
-	(*PromoteMemberRequest)(nil),       // 10: quorate.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 11: quorate.v1.PromoteMemberResponse
-	(*RemoveMemberRequest)(nil),        // 12: quorate.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 13: quorate.v1.RemoveMemberResponse
-	(*ReplaceMemberRequest)(nil),       // 14: quorate.v1.ReplaceMemberRequest
-	(*ReplaceMemberResponse)(nil),      // 15: quorate.v1.ReplaceMemberResponse
-	(*InitGroupRequest)(nil),           // 16: quorate.v1.InitGroupRequest
-	(*InitGroupResponse)(nil),          // 17: quorate.v1.InitGroupResponse
-	(*InitGroupRequest_Voter)(nil),     // 18: quorate.v1.InitGroupRequest.Voter
-	(*durationpb.Duration)(nil),        // 19: google.protobuf.Duration
-	(*ReadOptions)(nil),                // 20: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),             // 21: quorate.v1.ResponseHeader
+	(*MemberCertificate)(nil),          // 3: quorate.v1.MemberCertificate
+	(*HandshakeRefusal)(nil),           // 4: quorate.v1.HandshakeRefusal
+	(*PeerStatus)(nil),                 // 5: quorate.v1.PeerStatus
+	(*ListMembersRequest)(nil),         // 6: quorate.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 7: quorate.v1.ListMembersResponse
+	(*TransferLeadershipRequest)(nil),  // 8: quorate.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 9: quorate.v1.TransferLeadershipResponse
+	(*AddLearnerRequest)(nil),          // 10: quorate.v1.AddLearnerRequest
+	(*AddLearnerResponse)(nil),         // 11: quorate.v1.AddLearnerResponse
+	(*PromoteMemberRequest)(nil),       // 12: quorate.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 13: quorate.v1.PromoteMemberResponse
+	(*RemoveMemberRequest)(nil),        // 14: quorate.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 15: quorate.v1.RemoveMemberResponse
+	(*ReplaceMemberRequest)(nil),       // 16: quorate.v1.ReplaceMemberRequest
+	(*ReplaceMemberResponse)(nil),      // 17: quorate.v1.ReplaceMemberResponse
+	(*InitGroupRequest)(nil),           // 18: quorate.v1.InitGroupRequest
+	(*InitGroupResponse)(nil),          // 19: quorate.v1.InitGroupResponse
+	(*InitGroupRequest_Voter)(nil),     // 20: quorate.v1.InitGroupRequest.Voter
+	(*durationpb.Duration)(nil),        // 21: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 22: google.protobuf.Timestamp
+	(*ReadOptions)(nil),                // 23: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),             // 24: quorate.v1.ResponseHeader
 }
 var file_quorate_v1_member_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.Member.suffrage:type_name -> quorate.v1.Suffrage
-	19, // 1: quorate.v1.Member.leader_contact_age:type_name -> google.protobuf.Duration
-	3,  // 2: quorate.v1.Member.peers:type_name -> quorate.v1.PeerStatus
-	19, // 3: quorate.v1.Member.serving_lease:type_name -> google.protobuf.Duration
+	21, // 1: quorate.v1.Member.leader_contact_age:type_name -> google.protobuf.Duration
+	5,  // 2: quorate.v1.Member.peers:type_name -> quorate.v1.PeerStatus
+	21, // 3: quorate.v1.Member.serving_lease:type_name -> google.protobuf.Duration
 	1,  // 4: quorate.v1.Member.data_state:type_name -> quorate.v1.DataState
-	19, // 5: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
-	20, // 6: quorate.v1.ListMembersRequest.read:type_name -> quorate.v1.ReadOptions
-	21, // 7: quorate.v1.ListMembersResponse.header:type_name -> quorate.v1.ResponseHeader
-	2,  // 8: quorate.v1.ListMembersResponse.members:type_name -> quorate.v1.Member
-	21, // 9: quorate.v1.TransferLeadershipResponse.header:type_name -> quorate.v1.ResponseHeader
-	21, // 10: quorate.v1.AddLearnerResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 11: quorate.v1.AddLearnerResponse.suffrage:type_name -> quorate.v1.Suffrage
-	21, // 12: quorate.v1.PromoteMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	21, // 13: quorate.v1.RemoveMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	21, // 14: quorate.v1.ReplaceMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	18, // 15: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
-	21, // 16: quorate.v1.InitGroupResponse.header:type_name -> quorate.v1.ResponseHeader
-	4,  // 17: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
-	6,  // 18: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
-	16, // 19: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
-	14, // 20: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
-	8,  // 21: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
-	10, // 22: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
-	12, // 23: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
-	5,  // 24: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
-	7,  // 25: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
-	17, // 26: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
-	15, // 27: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
-	9,  // 28: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
-	11, // 29: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
-	13, // 30: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
-	24, // [24:31] is the sub-list for method output_type
-	17, // [17:24] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	3,  // 5: quorate.v1.Member.certificates:type_name -> quorate.v1.MemberCertificate
+	4,  // 6: quorate.v1.Member.refusals:type_name -> quorate.v1.HandshakeRefusal
+	22, // 7: quorate.v1.MemberCertificate.not_after:type_name -> google.protobuf.Timestamp
+	21, // 8: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
+	23, // 9: quorate.v1.ListMembersRequest.read:type_name -> quorate.v1.ReadOptions
+	24, // 10: quorate.v1.ListMembersResponse.header:type_name -> quorate.v1.ResponseHeader
+	2,  // 11: quorate.v1.ListMembersResponse.members:type_name -> quorate.v1.Member
+	24, // 12: quorate.v1.TransferLeadershipResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 13: quorate.v1.AddLearnerResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 14: quorate.v1.AddLearnerResponse.suffrage:type_name -> quorate.v1.Suffrage
+	24, // 15: quorate.v1.PromoteMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 16: quorate.v1.RemoveMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 17: quorate.v1.ReplaceMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	20, // 18: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
+	24, // 19: quorate.v1.InitGroupResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 20: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
+	8,  // 21: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
+	18, // 22: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
+	16, // 23: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
+	10, // 24: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
+	12, // 25: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
+	14, // 26: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
+	7,  // 27: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
+	9,  // 28: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
+	19, // 29: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
+	17, // 30: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
+	11, // 31: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
+	13, // 32: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
+	15, // 33: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
+	27, // [27:34] is the sub-list for method output_type
+	20, // [20:27] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_member_proto_init() }
@@ -1473,7 +1682,7 @@ func file_quorate_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_member_proto_rawDesc), len(file_quorate_v1_member_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
