@@ -216,10 +216,19 @@ func newEventView(e *quoratev1.Event) eventView {
 		v.tellPin(body.PinChanged)
 	case *quoratev1.Event_TrustChanged:
 		v.tellTrust(body.TrustChanged)
+	case *quoratev1.Event_AccessChanged:
+		v.tellAccess(body.AccessChanged)
 	default:
 		v.tellPartitions(e)
 	}
 	return v
+}
+
+func (v *eventView) tellAccess(c *quoratev1.AccessChange) {
+	v.Text = fmt.Sprintf("access of %s %s %s", c.GetSubject().GetKind(), c.GetSubject().GetValue(), c.GetChange())
+	if c.GetChange() == "revoked" && c.GetReason() != "" {
+		v.Text += ": " + c.GetReason()
+	}
 }
 
 func (v *eventView) tellTrust(c *quoratev1.TrustChange) {

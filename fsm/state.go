@@ -28,6 +28,7 @@ var resources = []resource{
 	originResource,
 	trustResource,
 	namespaceResource,
+	revocationResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -49,6 +50,7 @@ type State struct {
 	origins     origins
 	trust       trust
 	namespaces  namespaces
+	revocations Revocations
 }
 
 // New returns the state before the first entry.

@@ -34,6 +34,7 @@ import (
 	"quorate/origins/relay"
 	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
+	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 	"quorate/rpc"
@@ -58,6 +59,8 @@ type Member struct {
 	cache    *cache.Cache
 	relay    *relay.Relay
 	registry *registryFeed
+
+	revocations *revocationFeed
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
@@ -129,6 +132,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if m.metrics, err = telemetry.NewMetrics(s.Site, s.Member); err != nil {
 		return nil, err
 	}
+	m.revocations = openRevocations(revocationsFile(s.DataDir), p.logger)
 	credentials, err := p.credentials()
 	if err != nil {
 		return nil, err
@@ -144,6 +148,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
 		return nil, err
 	}
+	m.revocations.node.Store(m.node.Node)
 	if err := p.openOrigins(m); err != nil {
 		return nil, err
 	}
@@ -195,6 +200,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 // registerPeerServices makes what answers other members. That must be before the node opens the port.
 func (p *parts) registerPeerServices(m *Member) {
 	m.relay = relay.New(p.raft)
+	peerv1.RegisterRevocationServiceServer(p.raft, m.revocations)
 	m.writes = gateway.NewWrites(p.raft)
 	p.tunnels = p.newTunnels(m)
 	p.newMirror(m)

@@ -16,6 +16,8 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.tellLevels(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
+	m.running.Go(func() { m.revocations.follow(ctx) })
+	m.running.Go(func() { m.revocations.catchUp(ctx) })
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
 	m.running.Go(func() { m.compareSources(ctx, p.settings.Gateway.CompareInterval) })

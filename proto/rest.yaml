@@ -78,6 +78,9 @@ http:
     - {selector: quorate.v1.OriginService.ListPins, get: /v1/pins}
     - {selector: quorate.v1.TrustService.ChangeTrust, post: "/v1/trust:change", body: "*"}
     - {selector: quorate.v1.TrustService.ListTrust, get: /v1/trust}
+    - {selector: quorate.v1.AccessService.RevokeAccess, post: "/v1/access:revoke", body: "*"}
+    - {selector: quorate.v1.AccessService.RestoreAccess, post: "/v1/access:restore", body: "*"}
+    - {selector: quorate.v1.AccessService.ListRevocations, get: /v1/revocations}
     - {selector: quorate.v1.FileService.ListFiles, get: /v1/files}
     - {selector: quorate.v1.FileService.StatFile, get: "/v1/files:stat"}
     - {selector: quorate.v1.FileService.WatchFiles, get: "/v1/files:watch"}

@@ -40,6 +40,7 @@ func kindFilter(ctx context.Context, kinds []string) (map[protoreflect.Name]bool
 	}
 	if callerFrom(ctx).role < pki.RoleAdministrator {
 		delete(wanted, "trust_changed")
+		delete(wanted, "access_changed")
 	}
 	return wanted, nil
 }

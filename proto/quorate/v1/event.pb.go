@@ -59,6 +59,7 @@ type Event struct {
 	//	*Event_PinChanged
 	//	*Event_TrustChanged
 	//	*Event_SourceDrifted
+	//	*Event_AccessChanged
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -339,6 +340,15 @@ func (x *Event) GetSourceDrifted() *SourceDrift {
 	return nil
 }
 
+func (x *Event) GetAccessChanged() *AccessChange {
+	if x != nil {
+		if x, ok := x.Body.(*Event_AccessChanged); ok {
+			return x.AccessChanged
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -429,6 +439,11 @@ type Event_SourceDrifted struct {
 	SourceDrifted *SourceDrift `protobuf:"bytes,70,opt,name=source_drifted,json=sourceDrifted,proto3,oneof"`
 }
 
+type Event_AccessChanged struct {
+	// Only administrators are told.
+	AccessChanged *AccessChange `protobuf:"bytes,80,opt,name=access_changed,json=accessChanged,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -470,6 +485,8 @@ func (*Event_PinChanged) isEvent_Body() {}
 func (*Event_TrustChanged) isEvent_Body() {}
 
 func (*Event_SourceDrifted) isEvent_Body() {}
+
+func (*Event_AccessChanged) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -877,7 +894,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xd5\r\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x98\x0e\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -913,7 +930,8 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\vpin_changed\x183 \x01(\v2\x0f.quorate.v1.PinH\x00R\n" +
 	"pinChanged\x12>\n" +
 	"\rtrust_changed\x18< \x01(\v2\x17.quorate.v1.TrustChangeH\x00R\ftrustChanged\x12@\n" +
-	"\x0esource_drifted\x18F \x01(\v2\x17.quorate.v1.SourceDriftH\x00R\rsourceDriftedB\x06\n" +
+	"\x0esource_drifted\x18F \x01(\v2\x17.quorate.v1.SourceDriftH\x00R\rsourceDrifted\x12A\n" +
+	"\x0eaccess_changed\x18P \x01(\v2\x18.quorate.v1.AccessChangeH\x00R\raccessChangedB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -992,8 +1010,9 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*Pin)(nil),                   // 23: quorate.v1.Pin
 	(*TrustChange)(nil),           // 24: quorate.v1.TrustChange
 	(*SourceDrift)(nil),           // 25: quorate.v1.SourceDrift
-	(*ResponseHeader)(nil),        // 26: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 27: quorate.v1.ReadOptions
+	(*AccessChange)(nil),          // 26: quorate.v1.AccessChange
+	(*ResponseHeader)(nil),        // 27: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 28: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -1020,20 +1039,21 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	23, // 21: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
 	24, // 22: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
 	25, // 23: quorate.v1.Event.source_drifted:type_name -> quorate.v1.SourceDrift
-	26, // 24: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 25: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	27, // 26: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	26, // 27: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 28: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 29: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 30: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 31: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 32: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	31, // [31:33] is the sub-list for method output_type
-	29, // [29:31] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	26, // 24: quorate.v1.Event.access_changed:type_name -> quorate.v1.AccessChange
+	27, // 25: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 26: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	28, // 27: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	27, // 28: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 29: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 30: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 31: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 32: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 33: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	32, // [32:34] is the sub-list for method output_type
+	30, // [30:32] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1041,6 +1061,7 @@ func file_quorate_v1_event_proto_init() {
 	if File_quorate_v1_event_proto != nil {
 		return
 	}
+	file_quorate_v1_access_proto_init()
 	file_quorate_v1_adapter_proto_init()
 	file_quorate_v1_apply_proto_init()
 	file_quorate_v1_device_proto_init()
@@ -1078,6 +1099,7 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_PinChanged)(nil),
 		(*Event_TrustChanged)(nil),
 		(*Event_SourceDrifted)(nil),
+		(*Event_AccessChanged)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -161,6 +161,8 @@ type Command struct {
 	//	*Command_PublishWithGateway
 	//	*Command_AddNamespaces
 	//	*Command_ReportDrift
+	//	*Command_RevokeAccess
+	//	*Command_RestoreAccess
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -710,6 +712,24 @@ func (x *Command) GetReportDrift() *ReportDrift {
 	return nil
 }
 
+func (x *Command) GetRevokeAccess() *RevokeAccess {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RevokeAccess); ok {
+			return x.RevokeAccess
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRestoreAccess() *RestoreAccess {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RestoreAccess); ok {
+			return x.RestoreAccess
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -930,6 +950,14 @@ type Command_ReportDrift struct {
 	ReportDrift *ReportDrift `protobuf:"bytes,142,opt,name=report_drift,json=reportDrift,proto3,oneof"`
 }
 
+type Command_RevokeAccess struct {
+	RevokeAccess *RevokeAccess `protobuf:"bytes,150,opt,name=revoke_access,json=revokeAccess,proto3,oneof"`
+}
+
+type Command_RestoreAccess struct {
+	RestoreAccess *RestoreAccess `protobuf:"bytes,151,opt,name=restore_access,json=restoreAccess,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1037,6 +1065,10 @@ func (*Command_PublishWithGateway) isCommand_Body() {}
 func (*Command_AddNamespaces) isCommand_Body() {}
 
 func (*Command_ReportDrift) isCommand_Body() {}
+
+func (*Command_RevokeAccess) isCommand_Body() {}
+
+func (*Command_RestoreAccess) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3192,12 +3224,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\x91\x1f\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xa0 \n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3264,7 +3296,9 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\fchange_trust\x18\x82\x01 \x01(\v2\x1b.quorate.log.v1.ChangeTrustH\x00R\vchangeTrust\x12W\n" +
 	"\x14publish_with_gateway\x18\x8c\x01 \x01(\v2\".quorate.log.v1.PublishWithGatewayH\x00R\x12publishWithGateway\x12G\n" +
 	"\x0eadd_namespaces\x18\x8d\x01 \x01(\v2\x1d.quorate.log.v1.AddNamespacesH\x00R\raddNamespaces\x12A\n" +
-	"\freport_drift\x18\x8e\x01 \x01(\v2\x1b.quorate.log.v1.ReportDriftH\x00R\vreportDriftB\x06\n" +
+	"\freport_drift\x18\x8e\x01 \x01(\v2\x1b.quorate.log.v1.ReportDriftH\x00R\vreportDrift\x12D\n" +
+	"\rrevoke_access\x18\x96\x01 \x01(\v2\x1c.quorate.log.v1.RevokeAccessH\x00R\frevokeAccess\x12G\n" +
+	"\x0erestore_access\x18\x97\x01 \x01(\v2\x1d.quorate.log.v1.RestoreAccessH\x00R\rrestoreAccessB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3501,11 +3535,13 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*ChangeTrust)(nil),           // 56: quorate.log.v1.ChangeTrust
 	(*AddNamespaces)(nil),         // 57: quorate.log.v1.AddNamespaces
 	(*ReportDrift)(nil),           // 58: quorate.log.v1.ReportDrift
-	(*v1.Topology)(nil),           // 59: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 60: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 61: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 62: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 63: quorate.v1.PartitionSettings
+	(*RevokeAccess)(nil),          // 59: quorate.log.v1.RevokeAccess
+	(*RestoreAccess)(nil),         // 60: quorate.log.v1.RestoreAccess
+	(*v1.Topology)(nil),           // 61: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 62: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 63: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 64: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 65: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3565,21 +3601,23 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	8,  // 54: quorate.log.v1.Command.publish_with_gateway:type_name -> quorate.log.v1.PublishWithGateway
 	57, // 55: quorate.log.v1.Command.add_namespaces:type_name -> quorate.log.v1.AddNamespaces
 	58, // 56: quorate.log.v1.Command.report_drift:type_name -> quorate.log.v1.ReportDrift
-	59, // 57: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 58: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	6,  // 59: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
-	38, // 60: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	36, // 61: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	60, // 62: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	61, // 63: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	61, // 64: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	62, // 65: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	63, // 66: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	59, // 57: quorate.log.v1.Command.revoke_access:type_name -> quorate.log.v1.RevokeAccess
+	60, // 58: quorate.log.v1.Command.restore_access:type_name -> quorate.log.v1.RestoreAccess
+	61, // 59: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 60: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 61: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 62: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 63: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	62, // 64: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	63, // 65: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	63, // 66: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	64, // 67: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	65, // 68: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3587,6 +3625,7 @@ func file_quorate_log_v1_entry_proto_init() {
 	if File_quorate_log_v1_entry_proto != nil {
 		return
 	}
+	file_quorate_log_v1_access_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_source_proto_init()
@@ -3646,6 +3685,8 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_PublishWithGateway)(nil),
 		(*Command_AddNamespaces)(nil),
 		(*Command_ReportDrift)(nil),
+		(*Command_RevokeAccess)(nil),
+		(*Command_RestoreAccess)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -54,6 +54,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_TrustItem
 	//	*SnapshotRecord_Login
 	//	*SnapshotRecord_Namespace
+	//	*SnapshotRecord_RevocationsOfGroup
+	//	*SnapshotRecord_Revocation
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -330,6 +332,24 @@ func (x *SnapshotRecord) GetNamespace() *v1.Namespace {
 	return nil
 }
 
+func (x *SnapshotRecord) GetRevocationsOfGroup() *RevocationsRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_RevocationsOfGroup); ok {
+			return x.RevocationsOfGroup
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetRevocation() *v1.Revocation {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Revocation); ok {
+			return x.Revocation
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -438,6 +458,14 @@ type SnapshotRecord_Namespace struct {
 	Namespace *v1.Namespace `protobuf:"bytes,26,opt,name=namespace,proto3,oneof"`
 }
 
+type SnapshotRecord_RevocationsOfGroup struct {
+	RevocationsOfGroup *RevocationsRecord `protobuf:"bytes,27,opt,name=revocations_of_group,json=revocationsOfGroup,proto3,oneof"`
+}
+
+type SnapshotRecord_Revocation struct {
+	Revocation *v1.Revocation `protobuf:"bytes,28,opt,name=revocation,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -489,6 +517,10 @@ func (*SnapshotRecord_TrustItem) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_Login) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Namespace) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_RevocationsOfGroup) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Revocation) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -1182,7 +1214,7 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x82\f\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x93\r\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1215,7 +1247,11 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"trust_item\x18\x18 \x01(\v2\x15.quorate.v1.TrustItemH\x00R\ttrustItem\x12)\n" +
 	"\x05login\x18\x19 \x01(\v2\x11.quorate.v1.LoginH\x00R\x05login\x125\n" +
-	"\tnamespace\x18\x1a \x01(\v2\x15.quorate.v1.NamespaceH\x00R\tnamespaceB\x06\n" +
+	"\tnamespace\x18\x1a \x01(\v2\x15.quorate.v1.NamespaceH\x00R\tnamespace\x12U\n" +
+	"\x14revocations_of_group\x18\x1b \x01(\v2!.quorate.log.v1.RevocationsRecordH\x00R\x12revocationsOfGroup\x128\n" +
+	"\n" +
+	"revocation\x18\x1c \x01(\v2\x16.quorate.v1.RevocationH\x00R\n" +
+	"revocationB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1316,11 +1352,13 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*v1.TrustItem)(nil),         // 25: quorate.v1.TrustItem
 	(*v1.Login)(nil),             // 26: quorate.v1.Login
 	(*v1.Namespace)(nil),         // 27: quorate.v1.Namespace
-	(*Outcome)(nil),              // 28: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 29: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 30: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 31: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 32: quorate.v1.Instance
+	(*RevocationsRecord)(nil),    // 28: quorate.log.v1.RevocationsRecord
+	(*v1.Revocation)(nil),        // 29: quorate.v1.Revocation
+	(*Outcome)(nil),              // 30: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 31: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 32: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 33: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 34: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1349,20 +1387,22 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	25, // 23: quorate.log.v1.SnapshotRecord.trust_item:type_name -> quorate.v1.TrustItem
 	26, // 24: quorate.log.v1.SnapshotRecord.login:type_name -> quorate.v1.Login
 	27, // 25: quorate.log.v1.SnapshotRecord.namespace:type_name -> quorate.v1.Namespace
-	3,  // 26: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	28, // 27: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	29, // 28: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	30, // 29: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	31, // 30: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	31, // 31: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	31, // 32: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	31, // 33: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	32, // 34: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	28, // 26: quorate.log.v1.SnapshotRecord.revocations_of_group:type_name -> quorate.log.v1.RevocationsRecord
+	29, // 27: quorate.log.v1.SnapshotRecord.revocation:type_name -> quorate.v1.Revocation
+	3,  // 28: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	30, // 29: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	31, // 30: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	32, // 31: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	33, // 32: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	33, // 33: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	33, // 34: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	33, // 35: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	34, // 36: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1370,6 +1410,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 	if File_quorate_log_v1_snapshot_proto != nil {
 		return
 	}
+	file_quorate_log_v1_access_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_outcome_proto_init()
@@ -1401,6 +1442,8 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_TrustItem)(nil),
 		(*SnapshotRecord_Login)(nil),
 		(*SnapshotRecord_Namespace)(nil),
+		(*SnapshotRecord_RevocationsOfGroup)(nil),
+		(*SnapshotRecord_Revocation)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
