@@ -81,7 +81,7 @@ var arrows = []struct {
 	{"leases", []string{"proto", "clock", "fsm", "mutant", "node", "telemetry"}, "what a leader grants is a duty that is handed to node, which knows nothing of it"},
 	{"client", []string{"proto", "clock"}, "programs of others use it: it knows the public API alone"},
 	{"sim", []string{"proto", "clock", "fsm", "node", "leases", "devices", "telemetry", "redundancy", "client"}, "it simulates a group of nodes, the levels of their servers, and instances that hold gate leases"},
-	{"redundancy", []string{"proto", "clock", "fsm", "mutant", "node", "leases", "telemetry", "opcua/session"}, "it probes peers with a light client session, which knows nothing of Quorate, so that no arrow runs back up to opcua"},
+	{"redundancy", []string{"proto", "clock", "fsm", "mutant", "node", "leases", "telemetry", "opcua/appcert", "opcua/session"}, "it probes peers with a light client session, which knows nothing of Quorate, so that no arrow runs back up to opcua"},
 	{"opcua/wire", nil, "the OPC UA runtime knows nothing of Quorate"},
 	{"opcua/appcert", nil, "it knows certificates, for the OPC UA runtime and the client alike"},
 	{"opcua/channel", []string{"opcua/wire", "opcua/appcert"}, "the OPC UA runtime knows nothing of Quorate"},

@@ -20,15 +20,17 @@ const maxAnswerHeaderBytes = 16 << 10
 // hostForm is that of a name. Its last label begins with a letter, so it is no spelling of an address.
 var hostForm = regexp.MustCompile(`^(\*\.)?([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*$`)
 
-// Allowed is where a member may call adapters. Its zero value allows nothing.
+// Allowed is where a member may call the URLs that others have typed. Its zero value allows nothing.
 type Allowed struct {
+	setting  string
 	hosts    []string
 	networks []netip.Prefix
 }
 
 // Allow reads a list of host names, *.DOMAIN for all names in a domain, addresses and networks.
-func Allow(entries ...string) (*Allowed, error) {
-	a := &Allowed{}
+// Refusals name the setting that has it.
+func Allow(setting string, entries ...string) (*Allowed, error) {
+	a := &Allowed{setting: setting}
 	for i, entry := range entries {
 		if network, err := netip.ParsePrefix(entry); err == nil {
 			a.networks = append(a.networks, network)
@@ -58,7 +60,7 @@ func (a *Allowed) Check(text string) error {
 	} else if slices.ContainsFunc(a.hosts, func(h string) bool { return h == host || h[0] == '*' && strings.HasSuffix(host, h[1:]) }) {
 		return nil
 	}
-	return fmt.Errorf("the host %.100q is not allowed: add it to adapters.allowedUrls of every member", host)
+	return fmt.Errorf("the host %.100q is not allowed: add it to %s of every member", host, a.setting)
 }
 
 func (a *Allowed) lists(address netip.Addr) bool {
@@ -75,11 +77,11 @@ func (a *Allowed) checkDialled(_ context.Context, _, dialled string, _ syscall.R
 	if a.lists(to.Addr()) || len(a.networks) == 0 && to.Addr().Unmap().IsGlobalUnicast() {
 		return nil
 	}
-	return fmt.Errorf("the address %s is not allowed: add it to adapters.allowedUrls of every member", to.Addr())
+	return fmt.Errorf("the address %s is not allowed: add it to %s of every member", to.Addr(), a.setting)
 }
 
-// transport uses no proxy and keeps no connection, so that each call's address is judged.
-func (a *Allowed) transport() http.RoundTripper {
+// Transport uses no proxy and keeps no connection, so that each call's address is judged.
+func (a *Allowed) Transport() *http.Transport {
 	return &http.Transport{
 		DialContext:       (&net.Dialer{Timeout: callTimeout, ControlContext: a.checkDialled}).DialContext,
 		DisableKeepAlives: true, DisableCompression: true,

@@ -58,7 +58,7 @@ type Checker struct {
 func NewChecker(cfg Config) *Checker {
 	cfg.Interval, cfg.Logger = cmp.Or(cfg.Interval, DefaultInterval), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Transport == nil {
-		cfg.Transport = cfg.Allowed.transport()
+		cfg.Transport = cfg.Allowed.Transport()
 	}
 	return &Checker{cfg: cfg, slots: make(chan struct{}, maxCalls), attached: make(chan struct{})}
 }

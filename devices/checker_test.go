@@ -11,7 +11,7 @@ import (
 
 func checkerOf(t *testing.T, entries ...string) *Checker {
 	t.Helper()
-	allowed, err := Allow(entries...)
+	allowed, err := Allow("adapters.allowedUrls", entries...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestOnlyWhatIsAllowedIsCalled(t *testing.T) {
 
 func TestTheListIsReadStrictly(t *testing.T) {
 	for _, entry := range []string{"", "*", "http://a.test", "a.test:80", "127.0.0.0/33", "127.1"} {
-		if _, err := Allow(entry); err == nil {
+		if _, err := Allow("adapters.allowedUrls", entry); err == nil {
 			t.Errorf("%q is taken", entry)
 		}
 	}

@@ -35,10 +35,15 @@ func (s *Settings) checkAdapters(f *findings) {
 }
 
 func (s *Settings) allowedURLs() (*devices.Allowed, error) {
-	if s.Dev && len(s.Adapters.AllowedURLs) == 0 {
-		return devices.Allow("localhost", "127.0.0.0/8", "::1")
+	return s.allow("adapters.allowedUrls", s.Adapters.AllowedURLs)
+}
+
+// allow reads a setting's list of where members may call. In dev an empty one is loopback.
+func (s *Settings) allow(setting string, entries []string) (*devices.Allowed, error) {
+	if s.Dev && len(entries) == 0 {
+		entries = []string{"localhost", "127.0.0.0/8", "::1"}
 	}
-	return devices.Allow(s.Adapters.AllowedURLs...)
+	return devices.Allow(setting, entries...)
 }
 
 // addAdapterChecks has the member check adapters while it leads, and for the leader otherwise.

@@ -24,6 +24,7 @@ type application struct {
 	certificate      func() (chain []byte, key *rsa.PrivateKey)
 	replace          func(certificate []byte, key *rsa.PrivateKey) error
 	trusted          *certstore.Store // nil trusts all
+	peers            *certstore.Store // what probes go by: the same lists, whatever opcua.trustAll says
 	users            *login.Users
 	userCertificates *certstore.Store
 	group            *groupTrust
@@ -64,14 +65,17 @@ func (p *parts) application() (*application, error) {
 	chain, _ := a.certificate()
 	p.checkApplicationHosts(chain)
 	var err error
-	if !s.OPCUA.TrustAll {
+	if !s.OPCUA.TrustAll || !s.Dev {
 		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications}
 		if s.OPCUA.CA != "" {
 			options.Authorities = []string{s.OPCUA.CA}
 		}
-		if a.trusted, err = certstore.Open(OPCUADir(s.DataDir), options); err != nil {
+		if a.peers, err = certstore.Open(OPCUADir(s.DataDir), options); err != nil {
 			return nil, fmt.Errorf("opcua: %w", err)
 		}
+	}
+	if !s.OPCUA.TrustAll {
+		a.trusted = a.peers
 	}
 	if a.userCertificates, err = certstore.Open(UsersDir(s.DataDir), certstore.Options{
 		Use: certstore.User, RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.userCertificates,

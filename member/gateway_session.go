@@ -70,18 +70,23 @@ func (l sourceLogin) verify(chain []byte) error {
 	if l.application.trusted == nil {
 		return nil
 	}
-	status := l.application.trusted.VerifyServer(chain)
+	return l.settings.verifyServer(l.application.trusted, "source", chain)
+}
+
+// verifyServer judges the certificate of a server, which is a "source" or a "peer", and names the way out.
+func (s *Settings) verifyServer(lists *certstore.Store, what string, chain []byte) error {
+	status := lists.VerifyServer(chain)
 	if status == ua.StatusOK {
 		return nil
 	}
 	shown, err := appcert.ParseChain(chain)
 	if err != nil || status != ua.StatusBadCertificateUntrusted && status != ua.StatusBadCertificateChainIncomplete {
-		return fmt.Errorf("the source's certificate is refused: %w", status)
+		return fmt.Errorf("the %s's certificate is refused: %w", what, status)
 	}
 	if status == ua.StatusBadCertificateChainIncomplete {
-		return fmt.Errorf("the authority %q of the source's certificate is not known: quorate pki trust --group FILE adds it", shown[0].Issuer.CommonName)
+		return fmt.Errorf("the authority %q of the %s's certificate is not known: quorate pki trust --group FILE adds it", shown[0].Issuer.CommonName, what)
 	}
-	dir, _ := filepath.Abs(l.settings.DataDir)
-	return fmt.Errorf("the source's certificate is not trusted: compare its SHA-256 with the source's own, and run on %s: "+
-		"quorate pki trust --group --data-dir %q %s", l.settings.Member, dir, certstore.Fingerprint(shown[0].Raw)[:shownFingerprint])
+	dir, _ := filepath.Abs(s.DataDir)
+	return fmt.Errorf("the %s's certificate is not trusted: compare its SHA-256 with the %s's own, and run on %s: "+
+		"quorate pki trust --group --data-dir %q %s", what, what, s.Member, dir, certstore.Fingerprint(shown[0].Raw)[:shownFingerprint])
 }

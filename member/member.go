@@ -5,7 +5,6 @@ package member
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -115,6 +114,7 @@ type parts struct {
 	checker *devices.Checker
 	allowed *devices.Allowed
 	tunnels *gateway.Tunnels
+	health  redundancy.HealthRule
 }
 
 func (p *parts) close() error {
@@ -171,7 +171,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	m.rpc, err = rpc.New(rpc.Config{
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
-		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, Routes: p.routes(m),
+		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, AllowHealthURL: p.health.Check, Routes: p.routes(m),
 		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Sources: m.inspector, Right: manager.Right,
 	})
 	if err != nil {
@@ -211,10 +211,9 @@ func (p *parts) registerPeerServices(m *Member) {
 // newManager makes the manager of the member's ServiceLevel.
 func (p *parts) newManager(m *Member, credentials *pki.Credentials, application *application) (*redundancy.Manager, error) {
 	s := p.settings
-	var health *tls.Config
-	if credentials != nil {
-		// Any member of this site: which one it is, is for the OPC UA half of the probe to say.
-		health = credentials.MemberClientTLS("")
+	prober, err := p.newProber(m, credentials, application)
+	if err != nil {
+		return nil, err
 	}
 	applier, err := s.applier()
 	if err != nil {
@@ -222,7 +221,7 @@ func (p *parts) newManager(m *Member, credentials *pki.Credentials, application 
 	}
 	return redundancy.New(redundancy.Config{
 		Member: s.Member, Group: m.node, ApplicationURI: s.OPCUA.ApplicationURI, EndpointURL: s.OPCUA.EndpointURL, Logger: p.logger, Metrics: m.metrics,
-		Prober:  redundancy.NewProber(redundancy.ProberConfig{Certificate: application.certificate, TLS: health}),
+		Prober:  prober,
 		Applier: applier, Sources: m.gateway,
 		Settings: redundancy.Settings{
 			ProbeInterval: s.Redundancy.ProbeInterval, ProbeTimeout: s.Redundancy.ProbeTimeout,

@@ -122,6 +122,8 @@ type redundancySettings struct {
 	GoodSamples   int           `koanf:"goodSamples"`
 	RecoverDwell  time.Duration `koanf:"recoverDwell"`
 	SelfTestNode  string        `koanf:"witnessNode"`
+	// AllowedURLs is where peers' health URLs may point, besides /healthz at their own hosts.
+	AllowedURLs []string `koanf:"allowedUrls"`
 	// ApplyHook is run for each generation that this member's server applies.
 	ApplyHook hookSettings `koanf:"applyHook"`
 }

@@ -199,6 +199,9 @@ func (s *Settings) checkRedundancy(f *findings) {
 	if _, err := parseNodeID(r.SelfTestNode); err != nil {
 		f.add("redundancy.witnessNode", "%v", err)
 	}
+	if _, err := s.allowedHealthURLs(); err != nil {
+		f.add("redundancy.allowedUrls", "%v", err)
+	}
 	if len(r.ApplyHook.Command) > 0 {
 		if _, err := redundancy.NewHook(r.ApplyHook.Command, r.ApplyHook.Timeout); err != nil {
 			f.add("redundancy.applyHook", "%v", err)

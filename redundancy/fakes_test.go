@@ -190,7 +190,6 @@ type fakeProber struct {
 	selfTest func() error
 	at       map[string][]time.Time // when each peer was sampled
 	open     map[string]int
-	closed   bool
 }
 
 func newFakeProber() *fakeProber {
@@ -212,8 +211,6 @@ func (p *fakeProber) SelfTest(context.Context, string, string) error {
 	defer p.mu.Unlock()
 	return p.selfTest()
 }
-
-func (p *fakeProber) Close() { p.set(func() { p.closed = true }) }
 
 func (p *fakeProber) set(fn func()) {
 	p.mu.Lock()

@@ -43,9 +43,6 @@ func start(t *testing.T, g *group, p *fakeProber, change ...func(*Config)) *Mana
 				t.Errorf("%d probes of %s are still open", n, server)
 			}
 		}
-		if !p.closed {
-			t.Error("the prober is still open")
-		}
 	})
 	synctest.Wait()
 	return m

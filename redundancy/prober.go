@@ -5,11 +5,10 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"fmt"
-	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
@@ -17,58 +16,45 @@ import (
 	"quorate/opcua/session"
 )
 
-const (
-	// maxHealthBody is how much of a health answer is read: its status is what counts.
-	maxHealthBody = 4 << 10
-	// maxDescribedBytes is how much is kept of each text that a peer says of itself.
-	maxDescribedBytes = 512
-	// idleHealthConnection is how long the connection of a peer that is probed no more stays open.
-	idleHealthConnection = 30 * time.Second
-)
+// maxDescribedBytes is how much is kept of each text that a peer says of itself.
+const maxDescribedBytes = 512
 
-// ProberConfig says how peers are talked to.
+// ProberConfig says how peers are talked to. Certificate, Health and Logger are required.
 type ProberConfig struct {
-	// Certificate (DER) and Key are this member's OPC UA application's, for peers that don't offer None. A function, because
-	// certificates are renewed without a restart; nil means there is none.
+	// Certificate (DER) and Key are this member's OPC UA application's. A function, because
+	// certificates are renewed without a restart.
 	Certificate func() (der []byte, key *rsa.PrivateKey)
-	// TLS is for health URLs of scheme https; nil means the defaults of Go.
-	TLS *tls.Config
+	// Trust says why a peer's application certificate is not trusted. Nil is for dev: probes then
+	// believe whatever answers, and take None where it is offered.
+	Trust func(chain []byte) error
+	// TLS is for that member's health URL, if its scheme is https; nil means the defaults of Go.
+	TLS    func(member string) *tls.Config
+	Health HealthRule
+	Logger *slog.Logger
 }
 
-// prober is the real Prober. All its probes share one HTTP client.
-type prober struct {
-	http        *http.Client
-	certificate func() ([]byte, *rsa.PrivateKey)
-}
+// prober is the real Prober.
+type prober struct{ ProberConfig }
 
 // NewProber returns the Prober that asks /healthz by HTTP and then reads over an OPC UA session.
-func NewProber(cfg ProberConfig) Prober {
-	if cfg.Certificate == nil {
-		cfg.Certificate = func() ([]byte, *rsa.PrivateKey) { return nil, nil }
-	}
-	return &prober{
-		certificate: cfg.Certificate,
-		http: &http.Client{
-			// A redirect leads away from the peer that was asked about.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-			Transport: &http.Transport{
-				TLSClientConfig:        cfg.TLS,
-				MaxIdleConnsPerHost:    1,
-				MaxResponseHeaderBytes: maxHealthBody,
-				IdleConnTimeout:        idleHealthConnection,
-			},
-		},
+func NewProber(cfg ProberConfig) Prober { return &prober{cfg} }
+
+func (p *prober) Open(t Target) Probe {
+	return &probe{
+		prober: p, target: t,
+		own: p.healthClient(t.Server, &http.Transport{MaxIdleConnsPerHost: 1}), listed: p.healthClient(t.Server, p.Health.Listed.Transport()),
 	}
 }
 
-func (p *prober) Open(t Target) Probe { return &probe{prober: p, target: t} }
-
-func (p *prober) Close() { p.http.CloseIdleConnections() }
-
-func (p *prober) session(ctx context.Context, endpointURL, name string) (*session.Session, error) {
-	certificate, key := p.certificate()
-	// A probe has no password, and must reach whoever answers, by any address, to say who that is.
-	return session.Open(ctx, endpointURL, session.Options{PreferNone: true, AllowMismatch: true, Certificate: certificate, Key: key, Name: name})
+// session opens one with the server that identify takes, or in dev with any.
+func (p *prober) session(ctx context.Context, endpointURL, name string, identify func(chain []byte) error) (*session.Session, error) {
+	// A member is known by its ApplicationUri, under whatever address it is reached.
+	o := session.Options{PreferNone: p.Trust == nil, AllowMismatch: true, Name: name}
+	o.Certificate, o.Key = p.Certificate()
+	if p.Trust != nil {
+		o.Verify = func(_ string, chain []byte) error { return identify(chain) }
+	}
+	return session.Open(ctx, endpointURL, o)
 }
 
 func (p *prober) SelfTest(ctx context.Context, endpointURL, node string) error {
@@ -76,7 +62,7 @@ func (p *prober) SelfTest(ctx context.Context, endpointURL, node string) error {
 	if err != nil {
 		return fmt.Errorf("self-test node %q: %w", node, err)
 	}
-	s, err := p.session(ctx, endpointURL, "quorate self-test")
+	s, err := p.session(ctx, endpointURL, "quorate self-test", p.identifySelf)
 	if err != nil {
 		return err
 	}
@@ -107,6 +93,10 @@ type probe struct {
 	target  Target
 	session *session.Session
 	nodes   []*ua.NodeID // what one probe reads through this session, in the order of interpret
+	shown   []byte       // the certificate of this session's server; nil in dev
+
+	own, listed *http.Client // for a health URL that is the member's own, and for a listed one
+	uncalled    bool         // the log has said that the health URL is not called
 }
 
 // sampled are the nodes that every server has.
@@ -146,35 +136,16 @@ func (p *probe) Sample(ctx context.Context) (Sample, error) {
 }
 
 func (p *probe) Close() {
+	p.endSession()
+	p.own.CloseIdleConnections()
+	p.listed.CloseIdleConnections()
+}
+
+func (p *probe) endSession() {
 	if p.session != nil {
 		p.session.Close()
 		p.session = nil
 	}
-}
-
-// health is the fast half: its failure is a failed sample.
-func (p *probe) health(ctx context.Context) error {
-	if p.target.HealthURL == "" {
-		return nil
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.target.HealthURL, nil)
-	if err != nil {
-		return fmt.Errorf("health: %w", err)
-	}
-	response, err := p.prober.http.Do(request)
-	if err != nil {
-		return fmt.Errorf("health: %w", err)
-	}
-	// Reading to the end lets the connection be used again; what comes beyond the limit closes it.
-	_, err = io.Copy(io.Discard, io.LimitReader(response.Body, maxHealthBody))
-	response.Body.Close()
-	if err != nil {
-		return fmt.Errorf("health: %w", err)
-	}
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("health: %s answered %s", p.target.HealthURL, response.Status)
-	}
-	return nil
 }
 
 // read is the half with authority. A session that failed is closed.
@@ -183,10 +154,16 @@ func (p *probe) read(ctx context.Context) (s Sample, err error) {
 		if err := p.open(ctx); err != nil {
 			return Sample{}, err
 		}
+	} else if p.shown != nil {
+		// A session must not outlive the trust under which it was opened.
+		if err := p.identify(p.shown); err != nil {
+			p.endSession()
+			return Sample{}, err
+		}
 	}
 	values, err := p.session.Read(ctx, p.nodes...)
 	if err != nil {
-		p.Close()
+		p.endSession()
 		return Sample{}, fmt.Errorf("read %s: %w", p.target.EndpointURL, err)
 	}
 	return interpret(values)
@@ -194,7 +171,10 @@ func (p *probe) read(ctx context.Context) (s Sample, err error) {
 
 // open opens the session, and asks how the namespaces are numbered in it.
 func (p *probe) open(ctx context.Context) error {
-	s, err := p.prober.session(ctx, p.target.EndpointURL, "quorate probe")
+	s, err := p.prober.session(ctx, p.target.EndpointURL, "quorate probe", func(chain []byte) error {
+		p.shown = chain
+		return p.identify(chain)
+	})
 	if err != nil {
 		return err
 	}

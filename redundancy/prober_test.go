@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/gopcua/opcua/ua"
+
+	"quorate/fsm"
+	logv1 "quorate/proto/quorate/log/v1"
 )
 
 func TestInterpretTakesWhateverAPeerAnswers(t *testing.T) {
@@ -67,6 +70,63 @@ func TestNodesAreThoseOfThePeersOwnNamespaceTable(t *testing.T) {
 	}
 }
 
+// prefix allows the URLs that begin with it.
+type prefix string
+
+func (prefix) Transport() *http.Transport { return &http.Transport{DisableKeepAlives: true} }
+
+func (p prefix) Check(url string) error {
+	if !strings.HasPrefix(url, string(p)) {
+		return errors.New("it is not listed")
+	}
+	return nil
+}
+
+func proberOf(listed string) Prober {
+	return NewProber(ProberConfig{Health: HealthRule{State: fsm.New, Listed: prefix(listed)}})
+}
+
+func TestHealthURLsAreTheMembersOwnOrListed(t *testing.T) {
+	g := newGroup(t, "m1", "m2")
+	state := g.Local().State.Snapshot()
+	announce := &logv1.Command{Body: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{
+		Id: "m2", HttpAddress: "Two.plant:7201", GrpcAddress: "[2001:db8::2]:7101", OpcuaUrl: "opc.tcp://line.plant:4840", CommandVersion: 1,
+	}}}
+	if _, _, err := state.ApplyEntry(state.Revision()+1, &logv1.Entry{Clock: uint64(state.Now()), Commands: []*logv1.Command{announce}}); err != nil {
+		t.Fatal(err)
+	}
+	rule := HealthRule{State: func() *fsm.State { return state }, Listed: prefix("http://listed/")}
+	for url, called := range map[string]bool{
+		"https://two.plant:7201/healthz": true, "https://TWO.plant/healthz": true, "https://line.plant:1/healthz": true,
+		"https://[2001:db8:0::2]:7201/healthz": true, "http://listed/any?thing": true,
+		"http://two.plant:7201/healthz": false, "https://two.plant:7201/healthz?x": false, "https://two.plant:7201/healthz/../v1": false,
+		"https://two.plant:7201/v1/snapshot": false, "https://two.plant:7201": false, "https://two.plant.other/healthz": false,
+		"https://ada@two.plant/healthz": false, "https:///healthz": false, "http://[::1": false,
+	} {
+		if err := rule.Check("m2", url); (err == nil) != called {
+			t.Errorf("%s: %v", url, err)
+		}
+	}
+	for _, other := range []string{"m1", "nobody"} {
+		if rule.Check(other, "https://two.plant:7201/healthz") == nil {
+			t.Errorf("the host of m2 is taken for one of %s", other)
+		}
+	}
+	rule.Plain = true
+	if err := rule.Check("m2", "http://two.plant:7201/healthz"); err != nil {
+		t.Errorf("in dev: %v", err)
+	}
+}
+
+func TestEndpointWithoutSecurityProvesNothing(t *testing.T) {
+	p := &prober{ProberConfig{Trust: func([]byte) error { return nil }}}
+	for _, err := range []error{(&probe{prober: p}).identify(nil), p.identifySelf(nil)} {
+		if !errors.Is(err, errNoSecurity) {
+			t.Errorf("None is taken: %v", err)
+		}
+	}
+}
+
 func TestHealthMustAnswerItselfAndWell(t *testing.T) {
 	answers := map[string]http.HandlerFunc{
 		"/ok":       func(http.ResponseWriter, *http.Request) {},
@@ -80,8 +140,7 @@ func TestHealthMustAnswerItselfAndWell(t *testing.T) {
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answers[r.URL.Path](w, r) }))
 	defer server.Close()
-	p := NewProber(ProberConfig{})
-	defer p.Close()
+	p := proberOf(server.URL)
 	for path, want := range map[string]string{
 		"/ok": "", "/large": "", "/sick": "503", "/redirect": "302", "/header": "exceed", "/slow": context.DeadlineExceeded.Error(),
 	} {
@@ -96,9 +155,6 @@ func TestHealthMustAnswerItselfAndWell(t *testing.T) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
-	if err := p.Open(Target{HealthURL: "http://[::1"}).(*probe).health(t.Context()); err == nil {
-		t.Error("a URL that does not parse is healthy")
-	}
 	if err := p.Open(Target{}).(*probe).health(t.Context()); err != nil {
 		t.Errorf("without a health URL: %v", err)
 	}
@@ -107,12 +163,13 @@ func TestHealthMustAnswerItselfAndWell(t *testing.T) {
 func TestSampleFailsFastOnHealth(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
-	p := NewProber(ProberConfig{})
-	defer p.Close()
+	p := proberOf(server.URL)
+	silent := httptest.NewUnstartedServer(nil)
+	defer silent.Close()
 	// The OPC UA half would hang until the deadline.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	probe := p.Open(Target{HealthURL: server.URL, EndpointURL: "opc.tcp://192.0.2.1:4840"})
+	probe := p.Open(Target{HealthURL: server.URL, EndpointURL: "opc.tcp://" + silent.Listener.Addr().String()})
 	defer probe.Close()
 	if _, err := probe.Sample(ctx); err == nil || !strings.Contains(err.Error(), "404") || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%v", err)

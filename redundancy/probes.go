@@ -2,6 +2,7 @@ package redundancy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -29,6 +30,8 @@ type Target struct {
 	Server      string // the member that runs it
 	HealthURL   string // of /healthz; empty skips that half
 	EndpointURL string // of its OPC UA endpoint
+	// ApplicationURI is the declared one, which its certificate must have.
+	ApplicationURI string
 }
 
 // Sample is what one good probe saw.
@@ -47,8 +50,6 @@ type Prober interface {
 	Open(Target) Probe
 	// SelfTest reads a node once through an endpoint, as any client would.
 	SelfTest(ctx context.Context, endpointURL, node string) error
-	// Close frees what the probes shared, after the last of them was closed.
-	Close()
 }
 
 // Probe samples one peer, by one goroutine at a time.
@@ -142,7 +143,7 @@ func targets(state *fsm.State, member string, voter bool) (list []watched) {
 		}
 		for _, s := range peersOf(set, member) {
 			w := watched{own: mine, primary: s.GetRole() == Primary,
-				target: Target{Server: s.GetMember(), HealthURL: s.GetHealthUrl(), EndpointURL: s.GetEndpointUrl()}}
+				target: Target{Server: s.GetMember(), HealthURL: s.GetHealthUrl(), EndpointURL: s.GetEndpointUrl(), ApplicationURI: s.GetApplicationUri()}}
 			if w.own || w.primary {
 				list = append(list, w)
 			}
@@ -262,6 +263,9 @@ func (p *probes) note(round uint64, server string, s Sample, err error) (failure
 		peer.good = 0
 		v.Failures++
 		v.LastError = err.Error()
+		if errors.Is(err, errUnproven) && v.LastError != before.LastError {
+			p.log.Warn("a probe refuses what answers for a peer", "peer", server, "error", v.LastError)
+		}
 		if v.Failures >= p.settings.FailedSamples && v.Reachable {
 			v.Reachable, v.Lost = false, p.now()
 		}

@@ -181,7 +181,6 @@ func (m *Manager) Run(ctx context.Context) error {
 		cancel()
 		m.probes.stop()
 		running.Wait()
-		m.probes.prober.Close()
 	}()
 	running.Go(func() { m.watchdog(ctx) })
 	running.Go(func() { m.adopt(ctx) })

@@ -86,6 +86,22 @@ func notesOn(set *quoratev1.RedundantSet) []string {
 	return nil
 }
 
+// noteHealthURLs adds to each set's plan the health URLs that will not be called. That is no
+// refusal: it depends on each member's settings, and probes do without.
+func noteHealthURLs(rollouts []*quoratev1.PlannedRollout, draft *quoratev1.Topology, allow func(server, url string) error) {
+	if allow == nil {
+		return
+	}
+	for _, rollout := range rollouts {
+		for _, server := range fsm.FindSet(draft, rollout.GetSet()).GetServers() {
+			if err := allow(server.GetMember(), server.GetHealthUrl()); err != nil {
+				rollout.Notes = append(rollout.Notes,
+					fmt.Sprintf("the health URL of %s will not be called, so it is probed by OPC UA alone: %v", server.GetMember(), err))
+			}
+		}
+	}
+}
+
 // rehearsal is a copy of the state on which it is tried out what will happen.
 type rehearsal struct{ state *fsm.State }
 

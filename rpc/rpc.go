@@ -111,6 +111,8 @@ type Config struct {
 	Routes map[string]func(w http.ResponseWriter, r *http.Request, who pki.Identity)
 	// AllowAdapterURL says why members may not call a health or audit URL of an adapter. Nil allows all.
 	AllowAdapterURL func(url string) error
+	// AllowHealthURL says why this member would not call the health URL of a server. Nil allows all.
+	AllowHealthURL func(server, url string) error
 	// Version goes into the OpenAPI document.
 	Version string
 	// Now is the wall clock; nil means time.Now.

@@ -61,6 +61,7 @@ func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.P
 	if err != nil {
 		return nil, err
 	}
+	noteHealthURLs(rollouts, draft, t.server.config.AllowHealthURL)
 	current := view.State.CurrentGeneration()
 	next := current.GetNumber() + 1
 	return &quoratev1.PlanTopologyResponse{

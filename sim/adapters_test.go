@@ -129,7 +129,7 @@ func (p *plant) elect() {
 func inPlant(t *testing.T, test func(*testing.T, *plant)) {
 	t.Helper()
 	testkit.Bubble(t, func(t *testing.T) {
-		allowed, err := devices.Allow("adapter.test")
+		allowed, err := devices.Allow("adapters.allowedUrls", "adapter.test")
 		if err != nil {
 			t.Fatal(err)
 		}

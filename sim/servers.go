@@ -323,9 +323,6 @@ func (p *prober) Open(t redundancy.Target) redundancy.Probe { return &probe{prob
 // SelfTest implements redundancy.Prober.
 func (p *prober) SelfTest(context.Context, string, string) error { return nil }
 
-// Close implements redundancy.Prober.
-func (p *prober) Close() {}
-
 type probe struct {
 	prober *prober
 	to     string

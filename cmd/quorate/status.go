@@ -184,6 +184,11 @@ func (s overview) printSet(p *printer, set *quoratev1.RedundantSet) {
 		if len(m.GetReasons()) > 0 {
 			reasons = append(reasons, fmt.Sprintf("%s: %s", server.GetMember(), singleLine(strings.Join(m.GetReasons(), "; "))))
 		}
+		for _, peer := range m.GetPeers() {
+			if !peer.GetReachable() && peer.GetLastError() != "" {
+				reasons = append(reasons, fmt.Sprintf("%s: probe of %s: %s", server.GetMember(), peer.GetServer(), singleLine(peer.GetLastError())))
+			}
+		}
 	}
 	p.table([]string{"SERVER", "ROLE", "LEVEL", "BAND", "SERVING LEASE", "APPLY LEASES", "ADOPTED", "APPLIED", "SEES"}, rows)
 	for _, reason := range reasons {

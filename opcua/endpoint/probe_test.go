@@ -15,6 +15,7 @@ import (
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/fsm"
 	"quorate/opcua/certstore"
 	uaclient "quorate/opcua/client"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -35,6 +36,26 @@ type member struct {
 // testSettings are those of production, in milliseconds instead of seconds.
 var testSettings = redundancy.Settings{ProbeInterval: 30 * time.Millisecond, ProbeTimeout: time.Second, RecoverDwell: 50 * time.Millisecond}
 
+// loopback allows the health URLs of these tests.
+type loopback struct{}
+
+func (loopback) Transport() *http.Transport { return &http.Transport{} }
+
+func (loopback) Check(url string) error {
+	if !strings.HasPrefix(url, "http://127.0.0.1:") {
+		return errors.New("it is not on loopback")
+	}
+	return nil
+}
+
+func newProber(t *testing.T, id string, g *group, trust func([]byte) error) redundancy.Prober {
+	t.Helper()
+	return redundancy.NewProber(redundancy.ProberConfig{
+		Certificate: certificateOf(t, uriOf(id)).give, Trust: trust, Logger: quiet,
+		Health: redundancy.HealthRule{State: func() *fsm.State { return g.Local().State }, Listed: loopback{}},
+	})
+}
+
 func newMember(t *testing.T, id string, g *group, change ...func(*Config)) *member {
 	t.Helper()
 	m := &member{id: id, listener: listen(t)}
@@ -47,7 +68,7 @@ func newMember(t *testing.T, id string, g *group, change ...func(*Config)) *memb
 	var err error
 	m.manager, err = redundancy.New(redundancy.Config{
 		Member: id, Group: g, EndpointURL: m.url(), Settings: testSettings, Logger: quiet,
-		Prober: redundancy.NewProber(redundancy.ProberConfig{Certificate: certificateOf(t, uriOf(id)).give}),
+		Prober: newProber(t, id, g, nil),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -240,8 +261,7 @@ func TestRestartedMemberTestsItselfThroughItsOwnEndpoint(t *testing.T) {
 	lost := listen(t)
 	url := "opc.tcp://" + lost.Addr().String()
 	lost.Close()
-	prober := redundancy.NewProber(redundancy.ProberConfig{})
-	defer prober.Close()
+	prober := newProber(t, "m1", g, nil)
 	if err := prober.SelfTest(within(t), url, "i=2258"); err == nil {
 		t.Error("the self-test passed where nobody listens")
 	}
@@ -250,6 +270,15 @@ func TestRestartedMemberTestsItselfThroughItsOwnEndpoint(t *testing.T) {
 	}
 	if err := prober.SelfTest(within(t), m1.url(), "i=99999"); err == nil || !strings.Contains(err.Error(), "self-test node i=99999") {
 		t.Errorf("a node that is not there is a witness: %v", err)
+	}
+
+	// Outside dev it goes by the member's own certificate, which no list need have.
+	nobody := func([]byte) error { return errors.New("not trusted") }
+	if err := newProber(t, "m1", g, nobody).SelfTest(within(t), m1.url(), "i=2258"); err != nil {
+		t.Error(err)
+	}
+	if err := newProber(t, "m2", g, nobody).SelfTest(within(t), m1.url(), "i=2258"); err == nil || !strings.Contains(err.Error(), "another certificate") {
+		t.Errorf("m2 tests itself at m1: %v", err)
 	}
 }
 
