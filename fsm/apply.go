@@ -16,6 +16,8 @@ type application struct {
 	events      []*quoratev1.Event
 	scratch     canonical
 	deviceEdits deviceEdits
+	// audits says that every member keeps the audit trail, as the entry begins.
+	audits bool
 }
 
 // ApplyEntry applies one entry of the Raft log: its stamp, then each command in order. There is one outcome for each
@@ -58,16 +60,16 @@ func (s *State) ApplyEntry(index uint64, e *logv1.Entry) (outcomes []*logv1.Outc
 // apply answers one command: from memory if it was answered before, else by applying it.
 func (a *application) apply(info *command) *logv1.Outcome {
 	if r := a.checkEnvelope(info); r != nil {
-		return a.answer(nil, r)
+		return a.audited(info, a.answer(nil, r))
 	}
 	if !info.public {
-		return a.answer(info.apply(a, info.body(a.command)))
+		return a.audited(info, a.answer(info.apply(a, info.body(a.command))))
 	}
 	key, print := requestKey(a.command.GetActor().GetName(), a.command.GetRequestId()), a.scratch.fingerprint(a.command)
 	if before, ok := a.requests.find(key, a.clock.now); ok {
 		if before.fingerprint != print {
-			return a.answer(nil, invalid(ReasonRequestIDReused, "request_id",
-				"request id %s was used for another command", quote(a.command.GetRequestId())))
+			return a.audited(info, a.answer(nil, invalid(ReasonRequestIDReused, "request_id",
+				"request id %s was used for another command", quote(a.command.GetRequestId()))))
 		}
 		return a.recall(before)
 	}
@@ -76,7 +78,7 @@ func (a *application) apply(info *command) *logv1.Outcome {
 	}
 	o := a.answer(info.apply(a, info.body(a.command)))
 	a.requests.remember(key, print, o)
-	return o
+	return a.audited(info, o)
 }
 
 // pulse does what is due at the current cluster time.

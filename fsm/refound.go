@@ -52,6 +52,7 @@ func (s *State) Refound(r Refounding) (*State, error) {
 	// An instance that isn't known forgets all that it remembers, and registers again. Some may be alive that this state never knew.
 	a.instances = newInstances()
 	a.lose(false)
+	a.refoundTrail(r, s.group.id)
 	if err := a.Check(); err != nil {
 		return nil, err
 	}

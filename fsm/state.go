@@ -29,6 +29,7 @@ var resources = []resource{
 	trustResource,
 	namespaceResource,
 	revocationResource,
+	auditResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -51,6 +52,7 @@ type State struct {
 	trust       trust
 	namespaces  namespaces
 	revocations Revocations
+	trail       trail
 }
 
 // New returns the state before the first entry.

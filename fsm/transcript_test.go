@@ -205,6 +205,8 @@ func (n *transcript) query(t *testing.T, d *datadriven.TestData) string {
 				fmt.Fprintf(&out, "  %s/%s %q\n", use.GetSet(), use.GetSource(), use.GetUri())
 			}
 		}
+	case "audit":
+		formatTrail(&out, s, number(t, d, "after", 0))
 	case "declared":
 		for _, m := range s.AllMaintenance() {
 			fmt.Fprintln(&out, formatMaintenance(m))

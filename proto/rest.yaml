@@ -81,6 +81,7 @@ http:
     - {selector: quorate.v1.AccessService.RevokeAccess, post: "/v1/access:revoke", body: "*"}
     - {selector: quorate.v1.AccessService.RestoreAccess, post: "/v1/access:restore", body: "*"}
     - {selector: quorate.v1.AccessService.ListRevocations, get: /v1/revocations}
+    - {selector: quorate.v1.AuditService.ListAuditRecords, get: /v1/audit}
     - {selector: quorate.v1.FileService.ListFiles, get: /v1/files}
     - {selector: quorate.v1.FileService.StatFile, get: "/v1/files:stat"}
     - {selector: quorate.v1.FileService.WatchFiles, get: "/v1/files:watch"}

@@ -40,6 +40,7 @@ var services = []service{
 	{&quoratev1.OriginService_ServiceDesc, quoratev1.RegisterOriginServiceHandler, func(s *Server) any { return &originService{server: s} }},
 	{&quoratev1.TrustService_ServiceDesc, quoratev1.RegisterTrustServiceHandler, func(s *Server) any { return &trustService{server: s} }},
 	{&quoratev1.AccessService_ServiceDesc, quoratev1.RegisterAccessServiceHandler, func(s *Server) any { return &accessService{server: s} }},
+	{&quoratev1.AuditService_ServiceDesc, quoratev1.RegisterAuditServiceHandler, func(s *Server) any { return &auditService{server: s} }},
 	{&quoratev1.SourceService_ServiceDesc, quoratev1.RegisterSourceServiceHandler, func(s *Server) any { return &sourceService{server: s} }},
 }
 

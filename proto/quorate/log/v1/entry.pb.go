@@ -163,6 +163,7 @@ type Command struct {
 	//	*Command_ReportDrift
 	//	*Command_RevokeAccess
 	//	*Command_RestoreAccess
+	//	*Command_RecordAudit
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -730,6 +731,15 @@ func (x *Command) GetRestoreAccess() *RestoreAccess {
 	return nil
 }
 
+func (x *Command) GetRecordAudit() *RecordAudit {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordAudit); ok {
+			return x.RecordAudit
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -958,6 +968,10 @@ type Command_RestoreAccess struct {
 	RestoreAccess *RestoreAccess `protobuf:"bytes,151,opt,name=restore_access,json=restoreAccess,proto3,oneof"`
 }
 
+type Command_RecordAudit struct {
+	RecordAudit *RecordAudit `protobuf:"bytes,160,opt,name=record_audit,json=recordAudit,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1069,6 +1083,8 @@ func (*Command_ReportDrift) isCommand_Body() {}
 func (*Command_RevokeAccess) isCommand_Body() {}
 
 func (*Command_RestoreAccess) isCommand_Body() {}
+
+func (*Command_RecordAudit) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3224,12 +3240,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xa0 \n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe3 \n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3298,7 +3314,8 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\x0eadd_namespaces\x18\x8d\x01 \x01(\v2\x1d.quorate.log.v1.AddNamespacesH\x00R\raddNamespaces\x12A\n" +
 	"\freport_drift\x18\x8e\x01 \x01(\v2\x1b.quorate.log.v1.ReportDriftH\x00R\vreportDrift\x12D\n" +
 	"\rrevoke_access\x18\x96\x01 \x01(\v2\x1c.quorate.log.v1.RevokeAccessH\x00R\frevokeAccess\x12G\n" +
-	"\x0erestore_access\x18\x97\x01 \x01(\v2\x1d.quorate.log.v1.RestoreAccessH\x00R\rrestoreAccessB\x06\n" +
+	"\x0erestore_access\x18\x97\x01 \x01(\v2\x1d.quorate.log.v1.RestoreAccessH\x00R\rrestoreAccess\x12A\n" +
+	"\frecord_audit\x18\xa0\x01 \x01(\v2\x1b.quorate.log.v1.RecordAuditH\x00R\vrecordAuditB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3537,11 +3554,12 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*ReportDrift)(nil),           // 58: quorate.log.v1.ReportDrift
 	(*RevokeAccess)(nil),          // 59: quorate.log.v1.RevokeAccess
 	(*RestoreAccess)(nil),         // 60: quorate.log.v1.RestoreAccess
-	(*v1.Topology)(nil),           // 61: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 62: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 63: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 64: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 65: quorate.v1.PartitionSettings
+	(*RecordAudit)(nil),           // 61: quorate.log.v1.RecordAudit
+	(*v1.Topology)(nil),           // 62: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 63: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 64: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 65: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 66: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3603,21 +3621,22 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	58, // 56: quorate.log.v1.Command.report_drift:type_name -> quorate.log.v1.ReportDrift
 	59, // 57: quorate.log.v1.Command.revoke_access:type_name -> quorate.log.v1.RevokeAccess
 	60, // 58: quorate.log.v1.Command.restore_access:type_name -> quorate.log.v1.RestoreAccess
-	61, // 59: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 60: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	6,  // 61: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
-	38, // 62: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	36, // 63: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	62, // 64: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	63, // 65: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	63, // 66: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	64, // 67: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	65, // 68: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	61, // 59: quorate.log.v1.Command.record_audit:type_name -> quorate.log.v1.RecordAudit
+	62, // 60: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 61: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 62: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 63: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 64: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	63, // 65: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	64, // 66: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	64, // 67: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	65, // 68: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	66, // 69: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3626,6 +3645,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		return
 	}
 	file_quorate_log_v1_access_proto_init()
+	file_quorate_log_v1_audit_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_source_proto_init()
@@ -3687,6 +3707,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_ReportDrift)(nil),
 		(*Command_RevokeAccess)(nil),
 		(*Command_RestoreAccess)(nil),
+		(*Command_RecordAudit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -56,6 +56,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Namespace
 	//	*SnapshotRecord_RevocationsOfGroup
 	//	*SnapshotRecord_Revocation
+	//	*SnapshotRecord_AuditTrail
+	//	*SnapshotRecord_AuditRecord
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -350,6 +352,24 @@ func (x *SnapshotRecord) GetRevocation() *v1.Revocation {
 	return nil
 }
 
+func (x *SnapshotRecord) GetAuditTrail() *AuditTrailRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_AuditTrail); ok {
+			return x.AuditTrail
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetAuditRecord() *v1.AuditRecord {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_AuditRecord); ok {
+			return x.AuditRecord
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -466,6 +486,14 @@ type SnapshotRecord_Revocation struct {
 	Revocation *v1.Revocation `protobuf:"bytes,28,opt,name=revocation,proto3,oneof"`
 }
 
+type SnapshotRecord_AuditTrail struct {
+	AuditTrail *AuditTrailRecord `protobuf:"bytes,29,opt,name=audit_trail,json=auditTrail,proto3,oneof"`
+}
+
+type SnapshotRecord_AuditRecord struct {
+	AuditRecord *v1.AuditRecord `protobuf:"bytes,30,opt,name=audit_record,json=auditRecord,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -521,6 +549,10 @@ func (*SnapshotRecord_Namespace) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_RevocationsOfGroup) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Revocation) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_AuditTrail) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_AuditRecord) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -1214,7 +1246,7 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x93\r\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x16quorate/v1/audit.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x96\x0e\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1251,7 +1283,10 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\x14revocations_of_group\x18\x1b \x01(\v2!.quorate.log.v1.RevocationsRecordH\x00R\x12revocationsOfGroup\x128\n" +
 	"\n" +
 	"revocation\x18\x1c \x01(\v2\x16.quorate.v1.RevocationH\x00R\n" +
-	"revocationB\x06\n" +
+	"revocation\x12C\n" +
+	"\vaudit_trail\x18\x1d \x01(\v2 .quorate.log.v1.AuditTrailRecordH\x00R\n" +
+	"auditTrail\x12<\n" +
+	"\faudit_record\x18\x1e \x01(\v2\x17.quorate.v1.AuditRecordH\x00R\vauditRecordB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1354,11 +1389,13 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*v1.Namespace)(nil),         // 27: quorate.v1.Namespace
 	(*RevocationsRecord)(nil),    // 28: quorate.log.v1.RevocationsRecord
 	(*v1.Revocation)(nil),        // 29: quorate.v1.Revocation
-	(*Outcome)(nil),              // 30: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 31: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 32: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 33: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 34: quorate.v1.Instance
+	(*AuditTrailRecord)(nil),     // 30: quorate.log.v1.AuditTrailRecord
+	(*v1.AuditRecord)(nil),       // 31: quorate.v1.AuditRecord
+	(*Outcome)(nil),              // 32: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 33: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 34: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 35: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 36: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1389,20 +1426,22 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	27, // 25: quorate.log.v1.SnapshotRecord.namespace:type_name -> quorate.v1.Namespace
 	28, // 26: quorate.log.v1.SnapshotRecord.revocations_of_group:type_name -> quorate.log.v1.RevocationsRecord
 	29, // 27: quorate.log.v1.SnapshotRecord.revocation:type_name -> quorate.v1.Revocation
-	3,  // 28: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	30, // 29: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	31, // 30: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	32, // 31: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	33, // 32: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	33, // 33: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	33, // 34: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	33, // 35: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	34, // 36: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	30, // 28: quorate.log.v1.SnapshotRecord.audit_trail:type_name -> quorate.log.v1.AuditTrailRecord
+	31, // 29: quorate.log.v1.SnapshotRecord.audit_record:type_name -> quorate.v1.AuditRecord
+	3,  // 30: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	32, // 31: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	33, // 32: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	34, // 33: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	35, // 34: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	35, // 35: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	35, // 36: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	35, // 37: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	36, // 38: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1411,6 +1450,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		return
 	}
 	file_quorate_log_v1_access_proto_init()
+	file_quorate_log_v1_audit_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
 	file_quorate_log_v1_outcome_proto_init()
@@ -1444,6 +1484,8 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Namespace)(nil),
 		(*SnapshotRecord_RevocationsOfGroup)(nil),
 		(*SnapshotRecord_Revocation)(nil),
+		(*SnapshotRecord_AuditTrail)(nil),
+		(*SnapshotRecord_AuditRecord)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
