@@ -2,6 +2,7 @@ package member
 
 import (
 	"crypto/rsa"
+	"crypto/x509"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -41,30 +42,21 @@ func UserFile(dataDir string) string { return filepath.Join(UsersDir(dataDir), "
 
 func (p *parts) application() (*application, error) {
 	s, a := p.settings, &application{}
-	if s.OPCUA.Cert != "" {
-		loaded, err := pki.LoadApplication(s.OPCUA.Cert, s.OPCUA.Key, s.OPCUA.ApplicationURI)
-		if err != nil {
-			return nil, fmt.Errorf("opcua.cert: %w", err)
-		}
-		loaded.OnReload(func(err error) {
-			if err != nil {
-				p.logger.Error("the changed OPC UA application certificate is refused, the one before stays in use", "error", err)
-				return
-			}
-			p.logger.Info("the OPC UA application certificate was read again")
-		})
-		a.certificate, a.replace = loaded.Certificate, loaded.Replace
-	} else {
-		own, err := pki.OwnApplication(OPCUADir(s.DataDir), s.OPCUA.ApplicationURI, s.applicationHosts(), time.Now())
-		if err != nil {
-			return nil, err
-		}
-		a.certificate, a.replace = own.Certificate, own.Replace
+	own, err := p.applicationCertificate()
+	if err != nil {
+		return nil, err
 	}
+	own.OnReload(func(err error) {
+		if err != nil {
+			p.logger.Error("the changed OPC UA application certificate is refused, the one before stays in use", "error", err)
+			return
+		}
+		p.logger.Info("the OPC UA application certificate was read again")
+	})
+	a.certificate, a.replace = own.Certificate, own.Replace
 	a.group = openGroupTrust(trustFile(s.DataDir), p.logger)
 	chain, _ := a.certificate()
 	p.checkApplicationHosts(chain)
-	var err error
 	if !s.OPCUA.TrustAll || !s.Dev {
 		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications}
 		if s.OPCUA.CA != "" {
@@ -84,6 +76,29 @@ func (p *parts) application() (*application, error) {
 	}
 	a.users, err = login.Open(UserFile(s.DataDir), login.Options{Roles: server.RoleNames(), Logger: p.logger, Shared: a.group.users})
 	return a, err
+}
+
+func (p *parts) applicationCertificate() (*pki.Application, error) {
+	s := p.settings
+	if s.OPCUA.Cert == "" {
+		return pki.OwnApplication(OPCUADir(s.DataDir), s.OPCUA.ApplicationURI, s.applicationHosts(), time.Now())
+	}
+	loaded, err := pki.LoadApplication(s.OPCUA.Cert, s.OPCUA.Key, s.OPCUA.ApplicationURI)
+	if err != nil {
+		return nil, fmt.Errorf("opcua.cert: %w", err)
+	}
+	return loaded, nil
+}
+
+// inUse looks at the files, and returns the member's certificate, with the issuers that it shows
+// behind it, and the authorities of opcua.ca.
+func (a *application) inUse() (chain, authorities []*x509.Certificate) {
+	der, _ := a.certificate()
+	chain, _ = appcert.ParseChain(der) // It was read before.
+	if a.peers != nil {
+		authorities = a.peers.Authorities()
+	}
+	return chain, authorities
 }
 
 // push lets administrators replace the certificate and change the group's trust over OPC UA. The

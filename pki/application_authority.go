@@ -195,7 +195,7 @@ type Application struct {
 	uri      string
 	now      func() time.Time
 	onReload func(error)
-	own      bool // of OwnApplication: DER, and not read again
+	own      bool // of OwnApplication: the certificate is DER
 
 	replacing sync.Mutex // before mu
 
@@ -229,7 +229,7 @@ func (a *Application) Certificate() (chain []byte, key *rsa.PrivateKey) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var seen [2]os.FileInfo
-	if a.own || a.look(&seen) != nil || same(seen[:], a.seen[:]) {
+	if a.look(&seen) != nil || same(seen[:], a.seen[:]) {
 		return a.chain, a.key
 	}
 	a.seen = seen
@@ -251,7 +251,7 @@ func (a *Application) look(seen *[2]os.FileInfo) (err error) {
 }
 
 func (a *Application) read() ([]byte, *rsa.PrivateKey, error) {
-	certificates, err := readCertificates(a.files[0])
+	certificates, err := a.readChain()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -267,4 +267,19 @@ func (a *Application) read() ([]byte, *rsa.PrivateKey, error) {
 		chain = append(chain, c.Raw...)
 	}
 	return chain, key, nil
+}
+
+func (a *Application) readChain() ([]*x509.Certificate, error) {
+	if !a.own {
+		return readCertificates(a.files[0])
+	}
+	der, err := readFile(a.files[0])
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, fmt.Errorf("pki: %s is not one certificate in DER: %w", a.files[0], err)
+	}
+	return []*x509.Certificate{certificate}, nil
 }

@@ -15,16 +15,19 @@ import (
 // replacement that was interrupted after that is finished at the next start.
 const staged = ".staged"
 
-// OwnApplication is [EnsureApplicationCertificate] for a certificate that may be replaced. Its files
-// are not looked at again.
+// OwnApplication is [EnsureApplicationCertificate] for a certificate that may be replaced, as one
+// of [LoadApplication] may.
 func OwnApplication(dir, applicationURI string, hosts []string, now time.Time) (*Application, error) {
 	a := &Application{
 		files: [2]string{ApplicationCertificateFile(dir), filepath.Join(dir, applicationDir, applicationKeyFile)},
-		uri:   applicationURI, now: time.Now, own: true,
+		uri:   applicationURI, now: time.Now, own: true, onReload: func(error) {},
 	}
 	err := a.finishReplacing()
 	if err == nil {
 		a.chain, a.key, err = EnsureApplicationCertificate(dir, applicationURI, hosts, now)
+	}
+	if err == nil {
+		err = a.look(&a.seen)
 	}
 	return a, err
 }

@@ -66,7 +66,8 @@ const (
 type Options struct {
 	Use Use
 	// Authorities are files, DER or PEM, whose certificates are trusted as if they were in trusted/certs. One that can't be
-	// read is an error of Open; one that is gone later trusts nobody.
+	// read is an error of Open; one that is gone later trusts nobody, and one that is damaged later
+	// counts as it was before.
 	Authorities []string
 	// Shared, if set, is asked at each verification, and gives the same pointer until something changes.
 	Shared func() *Shared
@@ -87,7 +88,13 @@ type Store struct {
 	mu    sync.Mutex
 	seen  []fileMark // what the folders held when they were last read
 	with  *Shared    // and what was shared then
+	own   *lists     // of the files alone
 	lists *lists
+	// unsure says that a file could not be opened for lack of descriptors when they were last read.
+	unsure      bool
+	troubles    string // what was wrong with the folders at the last look
+	authorities map[string]authorityFile
+	edition     *Edition
 
 	files, lines budget
 }
@@ -137,7 +144,7 @@ func Open(dir string, o Options) (*Store, error) {
 			return nil, err
 		}
 	}
-	s := &Store{dir: dir, o: o}
+	s := &Store{dir: dir, o: o, authorities: map[string]authorityFile{}}
 	s.current()
 	return s, nil
 }
@@ -145,12 +152,14 @@ func Open(dir string, o Options) (*Store, error) {
 // Verify judges what a peer showed: a DER certificate, and possibly its issuers after it. It is StatusOK, or the status of
 // the first step of Part 4 §6.1.3 that failed. One that is merely not trusted, or whose issuers are unknown, is kept in
 // rejected/certs.
-func (s *Store) Verify(chain []byte) ua.StatusCode { return s.verify(chain, s.o.Use) }
+func (s *Store) Verify(chain []byte) ua.StatusCode { return s.verify(s.current(), chain, s.o.Use) }
 
 // VerifyServer is Verify for the certificate of a server to which this application connects.
-func (s *Store) VerifyServer(chain []byte) ua.StatusCode { return s.verify(chain, serverApplication) }
+func (s *Store) VerifyServer(chain []byte) ua.StatusCode {
+	return s.verify(s.current(), chain, serverApplication)
+}
 
-func (s *Store) verify(chain []byte, use Use) ua.StatusCode {
+func (s *Store) verify(l *lists, chain []byte, use Use) ua.StatusCode {
 	if len(chain) > MaxChainBytes {
 		return ua.StatusBadCertificateInvalid
 	}
@@ -162,8 +171,11 @@ func (s *Store) verify(chain []byte, use Use) ua.StatusCode {
 	if len(certificates) > MaxChain {
 		return ua.StatusBadCertificateInvalid
 	}
-	status := s.current().judge(certificates, s.o.Now(), use, s.o.RequireRevocationLists)
-	if status != ua.StatusOK {
+	now := s.o.Now()
+	status := l.judge(certificates, now, use, s.o.RequireRevocationLists)
+	if status == ua.StatusOK {
+		s.passed(certificates, now)
+	} else {
 		s.refused(certificates[0], status)
 	}
 	return status

@@ -10,6 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"quorate/opcua/appcert"
@@ -30,6 +33,8 @@ type lists struct {
 	issuers map[string][]*x509.Certificate
 	// revoked are the revocation lists, by issuer.
 	revoked map[string][]*revocationList
+	// authorities are the part that is of Options.Authorities.
+	authorities []authorityFile
 }
 
 func newLists() *lists {
@@ -39,34 +44,76 @@ func newLists() *lists {
 type revocationList struct {
 	*x509.RevocationList
 	serials map[string]struct{}
+	signer  atomic.Pointer[x509.Certificate]
+}
+
+// signedBy reports whether the list is an issuer's. The answer is kept, since a list may be long,
+// and is asked about for each certificate.
+func (r *revocationList) signedBy(issuer *x509.Certificate) bool {
+	if known := r.signer.Load(); known != nil && known.Equal(issuer) {
+		return true
+	}
+	if r.CheckSignatureFrom(issuer) != nil {
+		return false
+	}
+	r.signer.Store(issuer)
+	return true
 }
 
 // current returns the lists of now: it looks at the folders, and reads them if any file in them is another.
 func (s *Store) current() *lists {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.currentLocked()
+}
+
+func (s *Store) currentLocked() *lists {
+	stale := s.lists == nil || s.unsure
+	s.unsure = false
 	seen := s.look() // Before reading, so that what is replaced in between is seen as new next time.
-	if shared := s.shared(); s.lists == nil || shared != s.with || !slices.Equal(seen, s.seen) {
-		s.seen, s.with, s.lists = seen, shared, s.read(seen)
-		s.lists.addShared(shared)
+	if s.unsure {
+		seen = s.seen
+	}
+	if shared := s.shared(); stale || shared != s.with || !slices.Equal(seen, s.seen) {
+		files := s.read(seen)
+		if !s.unsure || s.own == nil {
+			s.own = files
+		}
+		s.seen, s.with, s.lists = seen, shared, s.own.with(shared)
 	}
 	return s.lists
 }
 
-// look marks all files that count. A folder that can't be read counts as empty: nobody is trusted by accident.
+// exhausted reports, and notes, that an error is for lack of file descriptors. That says nothing of
+// the files, and a flood of connections must not make those that are open lose their trust: the
+// files count as they were last read. s.mu is held.
+func (s *Store) exhausted(err error) bool {
+	is := errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	s.unsure = s.unsure || is
+	return is
+}
+
+// look marks all files that count. A folder that can't be read counts as empty: nobody is trusted
+// by accident. s.mu is held.
 func (s *Store) look() []fileMark {
 	var marks []fileMark
+	var troubles []string
 	for _, folder := range []string{trustedCerts, issuersCerts, trustedCRLs, issuersCRLs} {
 		entries, err := os.ReadDir(filepath.Join(s.dir, folder))
-		if err != nil {
-			s.o.Logger.Error("a certificate folder can't be read", "folder", folder, "error", err)
+		if err != nil && !s.exhausted(err) {
+			troubles = append(troubles, err.Error())
 		}
 		if len(entries) > MaxFiles {
-			s.o.Logger.Error("a certificate folder has too many files, the last ones don't count", "folder", folder, "most", MaxFiles)
+			troubles = append(troubles, fmt.Sprintf("%s has too many files, only the first %d count", folder, MaxFiles))
 			entries = entries[:MaxFiles]
 		}
 		for _, e := range entries {
 			marks = mark(marks, filepath.Join(s.dir, folder, e.Name()), folder == trustedCerts)
+		}
+	}
+	if now := strings.Join(troubles, "; "); now != s.troubles {
+		if s.troubles = now; now != "" {
+			s.o.Logger.Error("a certificate folder can't be read", "error", now)
 		}
 	}
 	for _, file := range s.o.Authorities {
@@ -84,12 +131,21 @@ func mark(marks []fileMark, path string, trusted bool) []fileMark {
 }
 
 // read reads what was marked. Files that hold nothing of use are named in the log once for each change.
+// s.mu is held.
 func (s *Store) read(marks []fileMark) *lists {
 	l := newLists()
 	for _, m := range marks {
+		if s.isAuthority(m) {
+			file := s.authority(m)
+			l.authorities = append(l.authorities, file)
+			l.add(file.certificates, file.revocations, true)
+			continue
+		}
 		content, err := readFile(m.path)
 		if err != nil {
-			s.o.Logger.Error("a certificate file can't be read", "error", err)
+			if !s.exhausted(err) {
+				s.o.Logger.Error("a certificate file can't be read", "error", err)
+			}
 			continue
 		}
 		certificates, revocations := parse(content)
@@ -109,7 +165,7 @@ func (l *lists) add(certificates []*x509.Certificate, revocations []*x509.Revoca
 		l.issuers[string(c.RawSubject)] = append(l.issuers[string(c.RawSubject)], c)
 	}
 	for _, r := range revocations {
-		list := &revocationList{r, make(map[string]struct{}, len(r.RevokedCertificateEntries))}
+		list := &revocationList{RevocationList: r, serials: make(map[string]struct{}, len(r.RevokedCertificateEntries))}
 		for _, e := range r.RevokedCertificateEntries {
 			list.serials[string(e.SerialNumber.Bytes())] = struct{}{}
 		}

@@ -10,11 +10,10 @@ import (
 // VerifyAsPeer judges a chain, leaf first, as another server of the group would if that were shared:
 // by it and by the Authorities, and not by this store's folders. Nothing is kept or logged as rejected.
 func (s *Store) VerifyAsPeer(chain []*x509.Certificate, shared *Shared) ua.StatusCode {
-	var marks []fileMark
-	for _, file := range s.o.Authorities {
-		marks = mark(marks, file, true)
+	l := newLists()
+	for _, file := range s.current().authorities {
+		l.add(file.certificates, file.revocations, true)
 	}
-	l := s.read(marks)
 	l.addShared(shared)
 	return l.judge(chain, s.o.Now(), s.o.Use, s.o.RequireRevocationLists)
 }

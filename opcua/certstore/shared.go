@@ -3,7 +3,9 @@ package certstore
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 )
 
 // Shared are certificates and revocation lists, each DER, that count as if they were in the
@@ -18,6 +20,21 @@ func (s *Store) shared() *Shared {
 		return nil
 	}
 	return s.o.Shared()
+}
+
+// with returns other lists, which have what is shared too.
+func (l *lists) with(shared *Shared) *lists {
+	both := newLists()
+	both.authorities = l.authorities
+	maps.Copy(both.trusted, l.trusted)
+	for subject, certificates := range l.issuers {
+		both.issuers[subject] = slices.Clone(certificates)
+	}
+	for issuer, revocations := range l.revoked {
+		both.revoked[issuer] = slices.Clone(revocations)
+	}
+	both.addShared(shared)
+	return both
 }
 
 // addShared adds them to lists that are being made.
@@ -84,6 +101,8 @@ func (s *Shared) AddFile(name string, trusted bool) (bool, error) {
 
 // Export returns all that the store's files make it go by, and the files that hold it.
 func (s *Store) Export() (all *Shared, files []string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	all = &Shared{}
 	for _, m := range s.look() {
 		holds, err := all.AddFile(m.path, m.trusted)

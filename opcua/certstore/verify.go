@@ -160,7 +160,7 @@ func (l *lists) revocation(path []*x509.Certificate, now time.Time, strict bool)
 	for i, c := range path[:len(path)-1] {
 		issuer, known := path[i+1], false
 		for _, r := range l.revoked[string(issuer.RawSubject)] {
-			if r.CheckSignatureFrom(issuer) != nil {
+			if !r.signedBy(issuer) {
 				continue
 			}
 			if _, revoked := r.serials[string(c.SerialNumber.Bytes())]; revoked {
