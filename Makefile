@@ -92,7 +92,22 @@ $(TOOLS)/.installed: tools.mod tools.sum go.mod
 	$(GO) build -o $(TOOLS)/ google.golang.org/protobuf/cmd/protoc-gen-go github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv2
 	touch $@
 
-lint: $(TOOLS)/.installed ## Run the linters over code and API.
+# The Go vulnerability database, from its source at an exact version, so that a run can be repeated
+# and needs nothing but modules. VULNDB is the URL of another one, such as the live one.
+VULNDB_VERSION ?= v0.0.0-20261105234957-e22db6528018
+PINNED_VULNDB  := $(BIN)/vulndb/$(VULNDB_VERSION)
+$(PINNED_VULNDB):
+	rm -rf $@.new && mkdir -p $@.new
+	$(GO) -C / mod download golang.org/x/vulndb@$(VULNDB_VERSION)
+	cp -R "$$($(GO) -C / list -m -f '{{.Dir}}' golang.org/x/vulndb@$(VULNDB_VERSION))/data/osv/." $@.new
+	chmod -R u+w $@.new && mv $@.new $@
+
+.PHONY: vulncheck
+vulncheck: $(TOOLS)/.installed $(if $(VULNDB),,$(PINNED_VULNDB)) ## Fail on a known vulnerability that bin/quorate can reach. VULNDB=https://vuln.go.dev takes the live database.
+	$(TOOLS)/govulncheck -db $(or $(VULNDB),file://$(abspath $(PINNED_VULNDB))) -format json ./cmd/quorate >$(BIN)/vulncheck.json
+	$(GO) run ./testkit/vulncheck .ci/vulnerabilities <$(BIN)/vulncheck.json
+
+lint: $(TOOLS)/.installed vulncheck ## Run the linters over code and API, and look for known vulnerabilities.
 	$(TOOLS)/golangci-lint run ./...
 	$(TOOLS)/buf lint
 	$(TOOLS)/buf breaking proto --against proto/baseline.binpb
