@@ -23,6 +23,9 @@ type holder struct {
 	// farewells is the HOST:PORT at which those of other servers come, and deafen closes it.
 	farewells string
 	deafen    func()
+	// dev holds no address beyond loopback; refused is the one that the log was told of.
+	dev     bool
+	refused address.Address
 }
 
 // openAddress makes the keeper of the address, which does nothing until followAddress runs.
@@ -31,7 +34,7 @@ func (p *parts) openAddress(m *Member) error {
 	if !ok {
 		return errors.New("opcua.address: it is no TCP port")
 	}
-	m.holder.farewells = p.settings.Raft.Address
+	m.holder.farewells, m.holder.dev = p.settings.Raft.Address, p.settings.Dev
 	m.holder.keeper = address.New(address.Config{
 		Right: func() (time.Duration, uint64) {
 			right := m.manager.Load().Right()
@@ -101,7 +104,22 @@ func (m *Member) keepAddress(set *quoratev1.RedundantSet) {
 	}
 	// The group has checked it; none is the zero Address.
 	a, _ := address.Parse(set.GetAddress().GetIp(), set.GetAddress().GetInterface())
-	h.keeper.Keep(a)
+	h.keeper.Keep(m.allowedAddress(a))
+}
+
+// allowedAddress returns a, or none where it would open the OPC UA port of a dev member to others.
+func (m *Member) allowedAddress(a address.Address) address.Address {
+	h := &m.holder
+	if !h.dev || a.IsZero() || a.Prefix.Addr().IsLoopback() {
+		h.refused = address.Address{}
+		return a
+	}
+	if h.refused != a {
+		h.refused = a
+		m.logger.Error("this server leaves the set's address alone: in dev it takes only loopback", "address", a.String(),
+			"remedy", "take dev out and give tls.ca, tls.cert and tls.key")
+	}
+	return address.Address{}
 }
 
 func (m *Member) restAddress() {

@@ -95,9 +95,6 @@ func Open(s *Settings, version string, logger *slog.Logger) (*Member, error) {
 	}
 	m.start(p)
 	p.logger.Info("serving", "grpc", s.GRPC.Address, "http", s.HTTP.Address, "opcua", s.OPCUA.EndpointURL, "raft", s.Raft.Address, "version", p.version)
-	if s.Dev && !s.onLoopback() {
-		p.logger.Warn("dev lets everyone who reaches these addresses do everything, and they are not only on loopback")
-	}
 	return m, nil
 }
 
@@ -359,18 +356,4 @@ func (s *Settings) shutdownNotice() time.Duration {
 		return devShutdownNotice
 	}
 	return shutdownNotice
-}
-
-// onLoopback tells whether the member is reached from this machine alone.
-func (s *Settings) onLoopback() bool {
-	for _, address := range []string{s.Raft.Address, s.GRPC.Address, s.HTTP.Address, s.OPCUA.Address} {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return false
-		}
-		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return false
-		}
-	}
-	return true
 }

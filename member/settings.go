@@ -32,7 +32,7 @@ type Settings struct {
 	Site string `koanf:"site"`
 	// DataDir holds all that the member keeps.
 	DataDir string `koanf:"dataDir"`
-	// Dev allows plain text and anonymous callers.
+	// Dev allows plain text and anonymous callers, on loopback.
 	Dev        bool               `koanf:"dev"`
 	Raft       raftSettings       `koanf:"raft"`
 	Storage    storageSettings    `koanf:"storage"`
@@ -52,6 +52,8 @@ type Settings struct {
 
 	// file is the configuration file, if there is one. It is no setting.
 	file string
+	// devByEnvironment says that neither the file nor a flag asks for dev.
+	devByEnvironment bool
 
 	guard []string // see SetGuard
 }
@@ -195,12 +197,13 @@ func LoadSettings(file string, environment, flags []string) (*Settings, error) {
 	if err != nil {
 		return nil, err
 	}
+	devByEnvironment := fromEnvironment["dev"] != nil && fromFlags["dev"] == nil && !k.Bool("dev")
 	for _, values := range []map[string]any{fromEnvironment, fromFlags} {
 		if err := k.Load(source(maps.Unflatten(values, ".")), nil); err != nil {
 			return nil, err
 		}
 	}
-	return decodeSettings(k, file)
+	return decodeSettings(k, file, devByEnvironment)
 }
 
 func newKoanf() *koanf.Koanf { return koanf.New(".") }
@@ -214,7 +217,7 @@ func (s source) Read() (map[string]any, error) { return s, nil }
 // ReadBytes is the other half of koanf.Provider, for sources that need a parser.
 func (s source) ReadBytes() ([]byte, error) { return nil, errors.New("parsed already") }
 
-func decodeSettings(k *koanf.Koanf, file string) (*Settings, error) {
+func decodeSettings(k *koanf.Koanf, file string, devByEnvironment bool) (*Settings, error) {
 	// Whether it is dev decides other defaults, so it is looked at first.
 	s := defaultSettings(false)
 	if err := decode(k, &s); err != nil {
@@ -224,7 +227,7 @@ func decodeSettings(k *koanf.Koanf, file string) (*Settings, error) {
 	if err := decode(k, &s); err != nil {
 		return nil, err
 	}
-	s.file = file
+	s.file, s.devByEnvironment = file, s.Dev && devByEnvironment
 	s.derive()
 	if err := s.check(); err != nil {
 		return nil, err
@@ -309,7 +312,7 @@ func ParseSettings(raw []byte) (*Settings, error) {
 	if err := k.Load(source(tree), nil); err != nil {
 		return nil, err
 	}
-	return decodeSettings(k, "")
+	return decodeSettings(k, "", false)
 }
 
 // unknownKeys returns the paths that are in the tree and not in the type.

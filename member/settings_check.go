@@ -68,6 +68,7 @@ func (s *Settings) check() error {
 	}
 	s.checkListeners(&f)
 	s.checkOPCUA(&f)
+	s.checkDev(&f)
 	s.checkTLS(&f)
 	s.checkBootstrap(&f)
 	s.checkRedundancy(&f)
@@ -144,8 +145,7 @@ func (s *Settings) checkOPCUA(f *findings) {
 }
 
 func (s *Settings) checkTLS(f *findings) {
-	given := s.TLS.CA != "" || s.TLS.Cert != "" || s.TLS.Key != ""
-	if !given && s.Dev {
+	if s.Dev {
 		return
 	}
 	for _, t := range []struct{ key, value string }{{"tls.ca", s.TLS.CA}, {"tls.cert", s.TLS.Cert}, {"tls.key", s.TLS.Key}} {

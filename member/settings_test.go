@@ -64,7 +64,7 @@ func TestFlagsOverEnvironmentOverFile(t *testing.T) {
 }
 
 func TestDevDecidesDefaults(t *testing.T) {
-	file := settingsFile(t, memberYAML)
+	file := settingsFile(t, loopbackYAML)
 	s, err := LoadSettings(file, nil, []string{"dev=true", "opcua.allowAnonymous=false"})
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestSettingsErrorsNameTheKey(t *testing.T) {
 		{[]string{"opcua.endpointUrl=http://10.0.0.1:4841"}, "opcua.endpointUrl: must be opc.tcp://HOST:PORT[/PATH]"},
 		{[]string{"opcua.applicationUri=m1"}, "opcua.applicationUri: must begin with urn: or opc.tcp://"},
 		{[]string{"tls.key="}, "tls.key: is missing: only dev runs without certificates"},
-		{[]string{"dev=true", "tls.ca="}, "tls.ca: is missing"},
+		{[]string{"dev=true", "tls.ca="}, "dev: is not allowed beside tls.cert"},
 		{[]string{"bootstrap=m1=10.0.0.1:7301,m1=10.0.0.2:7301"}, "bootstrap[1].member: is the same as that of bootstrap[0]"},
 		{[]string{"bootstrap=m1=10.0.0.1:7301,m2=10.0.0.1:7301"}, "bootstrap[1].raft: is the same as that of bootstrap[0]"},
 		{[]string{"bootstrap=m2=10.0.0.2:7301"}, "bootstrap: does not name this member, m1"},

@@ -110,8 +110,7 @@ func (s *Server) openGateway() error {
 	}
 	mux.Handle("/", s.rest(rest))
 	s.http = &http.Server{
-		// A browser that holds a certificate, or that runs beside dev, would otherwise lend it to any page that it shows.
-		Handler:           secured(http.NewCrossOriginProtection().Handler(mux)),
+		Handler:           secured(s.ownSite(rest, mux)),
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       readTimeout,
 		WriteTimeout:      limits.MaxDeadline + limits.WriteTimeout,

@@ -99,6 +99,9 @@ func (s *Server) admit(ctx context.Context, c *call) (context.Context, error) {
 	if c.caller, err = identify(ctx, s.config.Now()); err != nil {
 		return nil, err
 	}
+	if err := s.checkAuthority(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.authorize(); err != nil {
 		return nil, err
 	}

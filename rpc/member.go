@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 
+	"quorate/loopback"
 	"quorate/node"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -44,7 +45,7 @@ func (m *memberService) TransferLeadership(ctx context.Context, request *quorate
 func (m *memberService) InitGroup(ctx context.Context, request *quoratev1.InitGroupRequest) (*quoratev1.InitGroupResponse, error) {
 	var voters []node.BootstrapMember
 	for i, v := range request.GetVoters() {
-		if err := checkAddress(fmt.Sprintf("voters[%d].raft_address", i), v.GetRaftAddress()); err != nil {
+		if err := m.checkAddress(fmt.Sprintf("voters[%d].raft_address", i), v.GetRaftAddress()); err != nil {
 			return nil, err
 		}
 		voters = append(voters, node.BootstrapMember{ID: v.GetId(), RaftAddress: v.GetRaftAddress()})
@@ -58,7 +59,7 @@ func (m *memberService) InitGroup(ctx context.Context, request *quoratev1.InitGr
 
 // AddLearner adds a member without a vote, or gives a known one a new address.
 func (m *memberService) AddLearner(ctx context.Context, request *quoratev1.AddLearnerRequest) (*quoratev1.AddLearnerResponse, error) {
-	if err := checkAddress("raft_address", request.GetRaftAddress()); err != nil {
+	if err := m.checkAddress("raft_address", request.GetRaftAddress()); err != nil {
 		return nil, err
 	}
 	if err := m.server.config.Node.AddLearner(ctx, request.GetId(), request.GetRaftAddress()); err != nil {
@@ -73,7 +74,7 @@ func (m *memberService) AddLearner(ctx context.Context, request *quoratev1.AddLe
 
 // ReplaceMember makes a member that lost its disk a learner.
 func (m *memberService) ReplaceMember(ctx context.Context, request *quoratev1.ReplaceMemberRequest) (*quoratev1.ReplaceMemberResponse, error) {
-	if err := checkAddress("raft_address", request.GetRaftAddress()); err != nil && request.GetRaftAddress() != "" {
+	if err := m.checkAddress("raft_address", request.GetRaftAddress()); err != nil && request.GetRaftAddress() != "" {
 		return nil, err
 	}
 	if err := m.server.config.Node.Replace(ctx, request.GetId(), request.GetRaftAddress()); err != nil {
@@ -82,13 +83,16 @@ func (m *memberService) ReplaceMember(ctx context.Context, request *quoratev1.Re
 	return &quoratev1.ReplaceMemberResponse{Header: m.header()}, nil
 }
 
-func checkAddress(field, address string) error {
+func (m *memberService) checkAddress(field, address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" {
 		return invalid(field, "%q is not HOST:PORT", address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return invalid(field, "%q has no port from 1 to 65535", address)
+	}
+	if m.server.dev() && !loopback.Is(address) {
+		return invalid(field, "%q is not loopback, and this group runs in dev: use 127.0.0.1, or give all members certificates", address)
 	}
 	return nil
 }

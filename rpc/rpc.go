@@ -19,7 +19,7 @@
 // connection, which no one outside can open, so it can't be forged.
 //
 // Outside dev both listeners ask for a certificate. In dev (no Credentials) whoever reaches them is the administrator
-// "anonymous", which is why dev listens on loopback.
+// "anonymous", which is why dev listens on loopback, and answers to no other name (dev.go).
 package rpc
 
 import (

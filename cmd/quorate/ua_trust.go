@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/loopback"
 	"quorate/opcua/certstore"
 )
 
@@ -191,9 +191,5 @@ func serverOf(endpointURL string) string {
 
 func isLoopback(endpointURL string) bool {
 	u, err := url.Parse(endpointURL)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(u.Hostname())
-	return u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()
+	return err == nil && loopback.Is(u.Host)
 }

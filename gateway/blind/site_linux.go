@@ -17,11 +17,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/gateway/testbed"
 	"quorate/gateway/testbed/lan"
+	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -29,6 +30,7 @@ import (
 const (
 	subnet                                  = "10.77.0."
 	grpcPort, httpPort, raftPort, opcuaPort = ":17101", ":17201", ":17301", ":14840"
+	site                                    = "blind"
 	sourcePort                              = 14850
 	user, password                          = "scada", "a password for tests"
 	// stepLimit bounds each wait.
@@ -78,7 +80,7 @@ func Open(ctx context.Context, o Options) (*Site, error) {
 	}
 	s := &Site{o: o, lan: network}
 	s.life, s.end = context.WithCancel(context.WithoutCancel(ctx))
-	for _, step := range []func(context.Context) error{s.startMembers, s.startSource, s.publish, s.startClients, s.settle} {
+	for _, step := range []func(context.Context) error{s.makeAuthority, s.startMembers, s.startSource, s.publish, s.startClients, s.settle} {
 		if err := step(ctx); err != nil {
 			s.Close()
 			return nil, err
@@ -134,6 +136,24 @@ func (s *Site) serve(m *member) error {
 	return s.start(m.cmd, m.id)
 }
 
+// pkiFile is the path of a file of the site's authority.
+func (s *Site) pkiFile(name string) string { return filepath.Join(s.o.Dir, "pki", name) }
+
+// pki runs `quorate pki` for the site's authority.
+func (s *Site) pki(ctx context.Context, arguments ...string) error {
+	if out, err := exec.CommandContext(ctx, s.o.Binary, slices.Concat([]string{"pki"}, arguments, []string{"--dir", s.pkiFile("")})...).CombinedOutput(); err != nil {
+		return fmt.Errorf("pki %v: %w: %s", arguments, err, out)
+	}
+	return nil
+}
+
+func (s *Site) makeAuthority(ctx context.Context) error {
+	if err := s.pki(ctx, "init", "--site", site); err != nil {
+		return err
+	}
+	return s.pki(ctx, "issue", "--person", "ada", "--role", "administrator")
+}
+
 func (s *Site) startMembers(ctx context.Context) (err error) {
 	var bootstrap []map[string]string
 	for i := 1; i <= 3; i++ {
@@ -145,11 +165,20 @@ func (s *Site) startMembers(ctx context.Context) (err error) {
 		bootstrap = append(bootstrap, map[string]string{"member": m.id, "raft": m.ip + raftPort})
 	}
 	for _, m := range s.members {
+		if err := s.pki(ctx, "issue", "--member", m.id, "--host", m.ip, "--host", shared.String()); err != nil {
+			return err
+		}
 		data := filepath.Join(s.o.Dir, m.id)
 		config, err := json.Marshal(map[string]any{
-			"member": m.id, "site": "blind", "dataDir": data, "dev": true, "bootstrap": bootstrap,
+			"member": m.id, "site": site, "dataDir": data, "bootstrap": bootstrap,
 			"raft": map[string]any{"address": m.ip + raftPort}, "grpc": map[string]any{"address": m.ip + grpcPort},
-			"http": map[string]any{"address": m.ip + httpPort}, "opcua": map[string]any{"address": m.ip + opcuaPort, "applicationUri": "urn:blind:" + m.id},
+			"http": map[string]any{"address": m.ip + httpPort},
+			"tls":  map[string]any{"ca": s.pkiFile("ca.pem"), "cert": s.pkiFile("members/" + m.id + ".pem"), "key": s.pkiFile("members/" + m.id + ".key")},
+			"opcua": map[string]any{
+				"address": m.ip + opcuaPort, "ca": s.pkiFile("opcua-ca.pem"),
+				"cert": s.pkiFile("applications/" + m.id + ".pem"), "key": s.pkiFile("applications/" + m.id + ".key"),
+				"allowNone": true, // As node-opcua connects unless it is told otherwise.
+			},
 			// How long the Primary takes to come back is not what is measured.
 			"redundancy": map[string]any{"recoverDwell": "1s"},
 		})
@@ -184,8 +213,12 @@ func (s *Site) publish(ctx context.Context) (err error) {
 	if s.desk, err = s.lan.Add(subnet + "100/24"); err != nil {
 		return err
 	}
+	ada, err := pki.Load(s.pkiFile("people/ada.pem"), s.pkiFile("people/ada.key"), s.pkiFile("ca.pem"))
+	if err != nil {
+		return err
+	}
 	s.group, err = grpc.NewClient("passthrough:///"+s.members[2].ip+grpcPort,
-		grpc.WithContextDialer(s.desk.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		grpc.WithContextDialer(s.desk.Dial), grpc.WithTransportCredentials(credentials.NewTLS(ada.ClientTLS())))
 	if err != nil {
 		return err
 	}
@@ -201,7 +234,8 @@ func (s *Site) publish(ctx context.Context) (err error) {
 	for i, role := range []string{"Primary", "Backup"} {
 		m := s.members[i]
 		set.Servers = append(set.Servers, &quoratev1.RedundantServer{
-			Member: m.id, Role: role, ApplicationUri: "urn:blind:" + m.id, EndpointUrl: "opc.tcp://" + m.ip + opcuaPort, HealthUrl: "http://" + m.ip + httpPort + "/healthz",
+			Member: m.id, Role: role, ApplicationUri: pki.ApplicationURI(site, m.id),
+			EndpointUrl: "opc.tcp://" + m.ip + opcuaPort, HealthUrl: "https://" + m.ip + httpPort + "/healthz",
 		})
 	}
 	// It is refused until all members have said what they can do.

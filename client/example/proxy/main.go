@@ -36,7 +36,7 @@ type config struct {
 
 func main() {
 	c := config{backends: map[string]*url.URL{}}
-	flag.StringVar(&c.listen, "listen", "127.0.0.1:8080", "address to listen on")
+	flag.StringVar(&c.listen, "listen", "127.0.0.1:8080", "address to listen on; on loopback only its names are taken as Host")
 	flag.StringVar(&c.gate.ID, "id", "", "name of this instance: no two may have one")
 	flag.DurationVar(&c.gate.WriteTimeout, "write-timeout", 10*time.Second, "how long a write may take; the backends have to keep to it")
 	flag.StringVar(&c.group.CAFile, "cacert", "", "the site's authority")
@@ -83,7 +83,7 @@ func run(ctx context.Context, c config, listener net.Listener) (err error) {
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	server := &http.Server{Handler: newProxy(gate, c.backends), ReadHeaderTimeout: c.gate.WriteTimeout}
+	server := &http.Server{Handler: local(listener.Addr(), newProxy(gate, c.backends)), ReadHeaderTimeout: c.gate.WriteTimeout}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	select {
