@@ -13,7 +13,7 @@ import (
 )
 
 // limitRows gives the default and the range of each limit, as docs/configuration.md has them.
-func limitRows(l *opcuaLimits) map[string][2]string {
+func limitRows(key string, l any) map[string][2]string {
 	rows := map[string][2]string{}
 	values := reflect.ValueOf(l).Elem()
 	for i := range values.NumField() {
@@ -23,7 +23,7 @@ func limitRows(l *opcuaLimits) map[string][2]string {
 		if field.Type == reflect.TypeFor[time.Duration]() {
 			row[1] = fmt.Sprintf("%v to %v", time.Duration(least), time.Duration(most))
 		}
-		rows[limitsKey+field.Tag.Get("koanf")] = row
+		rows[key+field.Tag.Get("koanf")] = row
 	}
 	return rows
 }
@@ -35,7 +35,8 @@ func TestEverySettingIsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	defaults := defaultSettings(false)
-	values, limits := defaults.Effective(), limitRows(&defaults.OPCUA.Limits)
+	values, limits := defaults.Effective(), limitRows(limitsKey, &defaults.OPCUA.Limits)
+	maps.Copy(limits, limitRows(apiLimitsKey, &defaults.API.Limits))
 	documented := map[string]bool{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\|([^|]*)\\|([^|]*)\\|.+\\|$").FindAllStringSubmatch(string(document), -1) {
 		key, byDefault, allowed := row[1], strings.Trim(row[2], "` "), strings.TrimSpace(row[3])

@@ -170,6 +170,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Node: m.node, Credentials: credentials, Page: m.page, Logger: p.logger, Metrics: m.metrics, Version: p.version,
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, AllowHealthURL: p.health.Check, Routes: p.routes(m),
 		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Sources: m.inspector, Right: manager.Right,
+		Limits: s.API.Limits.runtime(),
 	})
 	if err != nil {
 		return nil, err

@@ -38,6 +38,7 @@ type Settings struct {
 	Storage    storageSettings    `koanf:"storage"`
 	GRPC       listenSettings     `koanf:"grpc"`
 	HTTP       listenSettings     `koanf:"http"`
+	API        apiSettings        `koanf:"api"`
 	OPCUA      opcuaSettings      `koanf:"opcua"`
 	TLS        tlsSettings        `koanf:"tls"`
 	Bootstrap  []bootstrapMember  `koanf:"bootstrap"`
@@ -158,6 +159,7 @@ func defaultSettings(dev bool) Settings {
 		Dev:     dev,
 		Raft:    raftSettings{Timing: "lan"},
 		Storage: storageSettings{LogStore: "bolt", SnapshotEntries: node.DefaultSnapshotEntries},
+		API:     apiSettings{Limits: defaultAPILimits()},
 		OPCUA:   opcuaSettings{AllowNone: dev, AllowAnonymous: dev, TrustAll: dev, Limits: defaultOPCUALimits()},
 		Redundancy: redundancySettings{
 			ProbeInterval: 2 * time.Second, ProbeTimeout: time.Second, FailedSamples: 3, GoodSamples: 1,

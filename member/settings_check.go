@@ -142,6 +142,7 @@ func (s *Settings) checkOPCUA(f *findings) {
 		f.add("opcua.cert", "is missing: opcua.key is given")
 	}
 	s.OPCUA.Limits.check(f)
+	checkRanges(f, apiLimitsKey, &s.API.Limits)
 }
 
 func (s *Settings) checkTLS(f *findings) {

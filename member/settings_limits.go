@@ -153,17 +153,22 @@ func (l *opcuaLimits) runtime() (c channel.Limits, s server.Limits) {
 // limitsKey is the key that all limits are under.
 const limitsKey = "opcua.limits."
 
-func (l *opcuaLimits) check(f *findings) {
-	values := reflect.ValueOf(l).Elem()
+// checkRanges holds each field of the struct that limits points to against its tag range.
+func checkRanges(f *findings, key string, limits any) {
+	values := reflect.ValueOf(limits).Elem()
 	for i := range values.NumField() {
 		field := values.Type().Field(i)
 		least, most := limitRange(field)
 		if n := values.Field(i).Int(); field.Type == reflect.TypeFor[time.Duration]() {
-			between(f, limitsKey+field.Tag.Get("koanf"), time.Duration(n), time.Duration(least), time.Duration(most))
+			between(f, key+field.Tag.Get("koanf"), time.Duration(n), time.Duration(least), time.Duration(most))
 		} else {
-			between(f, limitsKey+field.Tag.Get("koanf"), n, least, most)
+			between(f, key+field.Tag.Get("koanf"), n, least, most)
 		}
 	}
+}
+
+func (l *opcuaLimits) check(f *findings) {
+	checkRanges(f, limitsKey, l)
 	// What holds between them.
 	switch {
 	case l.IdleTimeout <= l.MaxSessionTimeout:

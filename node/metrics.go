@@ -114,6 +114,13 @@ func (n *Node) measureGroup(m *telemetry.Metrics) error {
 			}),
 		telemetry.GaugeBy("quorate_raft_members", "Members in the configuration that this member has, by suffrage: voter, learner.",
 			[]string{"suffrage"}, func(n from, report telemetry.Report) { n.countMembers(report) }),
+		telemetry.Counter("quorate_raft_connections_rejected_total", "Connections to the raft port that were closed in their handshake, to make room for newer ones.",
+			func(n from) uint64 {
+				if t, ok := n.cfg.Transport.(interface{ pendingRejected() uint64 }); ok {
+					return t.pendingRejected()
+				}
+				return 0
+			}),
 		telemetry.Gauge("quorate_ready", "1 while this member can serve, as /readyz says.", func(n from) int { return telemetry.Bit(n.Ready() == nil) }),
 		telemetry.Gauge("quorate_diverged", "1 once this member's state was found to differ from the majority's.", func(n from) int { return telemetry.Bit(n.Diverged()) }),
 		telemetry.Gauge("quorate_storage_tight", "1 while less space is free in the data directory than this member needs to lead.", func(n from) int { return telemetry.Bit(n.tight.Load()) }),

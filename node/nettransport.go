@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"quorate/places"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	"quorate/telemetry"
 )
@@ -68,7 +69,7 @@ type NetTransport struct {
 	tasks     sync.WaitGroup
 	ctx       context.Context
 	cancel    context.CancelFunc
-	pending   pendingConnections
+	pending   *places.Table
 	slots     chan struct{}
 	// callers counts the connections that the peer service took.
 	callers atomic.Uint64
@@ -108,6 +109,7 @@ func Listen(listen, advertise string, creds Credentials, logger *slog.Logger) (*
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	t := &NetTransport{
+		pending:  places.NewTable(places.Limits{Strangers: maxPendingConnections}),
 		listener: l, advertise: address(advertise), creds: creds, logger: logger, ctx: ctx, cancel: cancel,
 		slots: make(chan struct{}, maxConnections), peers: map[string]*peerConn{}, ids: map[raft.ServerAddress]string{},
 	}
@@ -165,12 +167,12 @@ func (t *NetTransport) accept() {
 			}
 			continue
 		}
-		waiting := t.pending.admit(conn)
+		waiting := t.pending.Admit(conn)
 		t.tasks.Go(func() {
 			stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 			defer stop()
 			known, kind, err := t.identify(conn)
-			t.pending.dismiss(waiting)
+			waiting.Leave()
 			if err == nil {
 				err = t.receive(known, kind)
 			}

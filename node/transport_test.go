@@ -114,9 +114,10 @@ func TestStrangersKeepNoMemberOut(t *testing.T) {
 	if err := confirm(t, b, a, "m1"); err != nil {
 		t.Error(err)
 	}
-	a.pending.mu.Lock()
-	defer a.pending.mu.Unlock()
-	if n := a.pending.conns.Len(); n > maxPendingConnections {
+	if a.pendingRejected() == 0 {
+		t.Error("no stranger was counted as sent away")
+	}
+	if n := a.pending.Stats().Strangers; n > maxPendingConnections {
 		t.Errorf("%d strangers, at most %d", n, maxPendingConnections)
 	}
 }

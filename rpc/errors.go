@@ -49,6 +49,11 @@ const (
 	ReasonStale          = "STALE"
 	ReasonNotReady       = "NOT_READY"
 	ReasonStorage        = "STORAGE"
+
+	// A request was ended before a service saw it, or a stream was.
+	ReasonTooManyBytes      = "TOO_MANY_BYTES"
+	ReasonTooManyIncomplete = "TOO_MANY_INCOMPLETE_REQUESTS"
+	ReasonRequestTooSlow    = "REQUEST_TOO_SLOW"
 )
 
 // failure is what a failed call is called in gRPC.

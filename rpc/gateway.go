@@ -25,11 +25,9 @@ import (
 	"quorate/pki"
 )
 
-// The time-outs of HTTP connections; MaxDeadline and WriteTimeout of Limits bound the answer.
 const (
-	readHeaderTimeout = 5 * time.Second
-	readTimeout       = 30 * time.Second
-	idleTimeout       = 2 * time.Minute
+	// idleTimeout is how long an HTTP connection is kept between two requests.
+	idleTimeout = 2 * time.Minute
 	// inProcessBuffer is that of the connection between the gateway and the services, for each direction.
 	inProcessBuffer = 256 << 10
 )
@@ -110,9 +108,11 @@ func (s *Server) openGateway() error {
 	}
 	mux.Handle("/", s.rest(rest))
 	s.http = &http.Server{
-		Handler:           secured(s.ownSite(rest, mux)),
-		ReadHeaderTimeout: readHeaderTimeout,
-		ReadTimeout:       readTimeout,
+		Handler:           secured(s.counted(rest, s.ownSite(rest, mux))),
+		ReadHeaderTimeout: limits.HandshakeTimeout,
+		ReadTimeout:       limits.MessageTimeout,
+		ConnContext:       withPlace,
+		ConnState:         identifyPlace,
 		WriteTimeout:      limits.MaxDeadline + limits.WriteTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    limits.MaxHeaderBytes,

@@ -72,6 +72,8 @@ type connection struct {
 	caller caller
 	// expires is when the caller's certificate does, zero in dev.
 	expires time.Time
+	// frames counts the requests of a connection of the gRPC port.
+	frames *frames
 }
 
 // AuthType implements credentials.AuthInfo.

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -433,39 +432,6 @@ func TestRequestsAreLimitedInSize(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(testContext(t), "x-long", strings.Repeat("x", 1<<20))
 	if _, err := service.GetTopology(ctx, &quoratev1.GetTopologyRequest{}); err == nil {
 		t.Error("headers of a megabyte were taken")
-	}
-}
-
-func TestConnectionsAreLimited(t *testing.T) {
-	h := serve(t, Config{Node: &scripted{ready: func() error { return nil }}, Limits: Limits{MaxConnections: 1}})
-	first, err := net.Dial("tcp", h.httpAddress)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ask := func(conn net.Conn, patience time.Duration) error {
-		t.Helper()
-		if _, err := io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
-			t.Fatal(err)
-		}
-		conn.SetReadDeadline(time.Now().Add(patience))
-		_, err := conn.Read(make([]byte, 1))
-		return err
-	}
-	if err := ask(first, patience); err != nil {
-		t.Fatal(err)
-	}
-	second, err := net.Dial("tcp", h.httpAddress)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer second.Close()
-	if err := ask(second, 50*time.Millisecond); err == nil {
-		t.Error("a second connection was served")
-	}
-	first.Close()
-	second.SetReadDeadline(time.Now().Add(patience))
-	if _, err := second.Read(make([]byte, 1)); err != nil {
-		t.Errorf("the second connection was not served when there was room: %v", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 
 	"quorate/pki"
+	"quorate/places"
 	"quorate/telemetry"
 )
 
@@ -24,7 +25,47 @@ func (s *Server) measure() error {
 		telemetry.Gauge("quorate_rpc_streams", "Streams that are open, by gRPC and REST together.", func(s *Server) int64 { return s.watches.Load() + s.questions.Load() }),
 		telemetry.Gauge("quorate_rpc_renewals", "Renewals of gate leases that wait, by gRPC and REST together.", func(s *Server) int64 { return s.renewals.Load() }),
 		telemetry.Counter("quorate_rpc_panics_total", "Panics that calls were recovered from.", func(s *Server) uint64 { return s.panics.Load() }),
+		telemetry.GaugeBy("quorate_rpc_connections", "Connections that are open, by port: grpc, http; and by state: identified, unidentified.",
+			[]string{"port", "state"}, func(s *Server, report telemetry.Report) {
+				for port, stats := range s.connections() {
+					report(float64(stats.Known), port, "identified")
+					report(float64(stats.Strangers), port, "unidentified")
+				}
+			}),
+		telemetry.CounterBy("quorate_rpc_connections_rejected_total", "Connections that were closed to keep a limit, by port and limit.",
+			[]string{"port", "limit"}, func(s *Server, report telemetry.Report) {
+				for port, stats := range s.connections() {
+					for reason, n := range stats.Closed {
+						report(float64(n), port, connectionLimits[reason])
+					}
+				}
+			}),
+		telemetry.Gauge("quorate_rpc_request_bytes", "Bytes that requests of more than 4 KiB hold, by gRPC and HTTP together.",
+			func(s *Server) int { return s.intake.stats().bytes }),
+		telemetry.Gauge("quorate_rpc_incomplete_requests", "Requests that have begun and not ended, by gRPC and HTTP together.",
+			func(s *Server) int { return s.intake.stats().incomplete }),
+		telemetry.CounterBy("quorate_rpc_requests_rejected_total", "Requests that were ended to keep a limit, by limit.",
+			[]string{"limit"}, func(s *Server, report telemetry.Report) {
+				for why, n := range s.intake.stats().ended {
+					report(float64(n), requestLimits[why])
+				}
+			}),
 	)
+}
+
+// The values of the label limit: the names of the settings.
+var (
+	connectionLimits = [...]string{
+		places.Connections: "connections", places.PerAddress: "connectionsPerAddress", places.PerIdentity: "connectionsPerCertificate",
+		places.Strangers: "unidentified", places.StrangersPerAddress: "unidentifiedPerAddress", places.StrangerBytes: "handshakeBytes",
+	}
+	requestLimits = [...]string{
+		excessBytes: "requestBytes", excessBytesOfCaller: "requestBytesPerCertificate", excessIncomplete: "incompleteRequests", excessTime: "messageTimeout",
+	}
+)
+
+func (s *Server) connections() map[string]places.Stats {
+	return map[string]places.Stats{"grpc": s.grpcPlaces.Stats(), "http": s.httpPlaces.Stats()}
 }
 
 // scrape shows the metrics to viewers. A refusal looks like those of REST.

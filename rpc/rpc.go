@@ -10,6 +10,9 @@
 // The services then turn requests into commands for the log or read a view of the state; they
 // return plain errors, and errors.go alone maps those to gRPC statuses.
 //
+// Before that, each connection needs a place (package places), and each request is counted while
+// it comes and until it is answered (intake.go).
+//
 // A caller with many requests may send them on a stream (request_stream.go), where those that wait
 // together share one read. Calls that wait for news, such as an instance's for its next gate lease,
 // are counted apart, so that they do not keep out calls that work.
@@ -33,6 +36,7 @@ import (
 	"quorate/gateway"
 	"quorate/node"
 	"quorate/pki"
+	"quorate/places"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
@@ -135,8 +139,26 @@ type Limits struct {
 	// MaxListedLeases bounds an answer that can't be paged: 4096.
 	MaxListedLeases int
 	// MaxConnections bounds the connections of each listener: 5120, so that every instance may keep one to the same member and 1024 are left to
-	// others. One takes some 60 KiB. More wait in the kernel's queue.
+	// others. One takes some 60 KiB. Package places says who makes room for one more.
 	MaxConnections int
+	// MaxConnectionsPerAddress and MaxConnectionsPerCertificate bound the connections of each
+	// listener that have shown an identity. By default they bound nothing: a fleet of proxies has
+	// one certificate, and often one address.
+	MaxConnectionsPerAddress, MaxConnectionsPerCertificate int
+	// MaxStrangers and MaxStrangersPerAddress bound the connections of each listener that have shown
+	// no identity yet: 4608 and 4352, since all instances come at once when their member fails.
+	MaxStrangers, MaxStrangersPerAddress int
+	// HandshakeTimeout is how long the handshake of a connection may take, and the headers of an
+	// HTTP request: 10 s.
+	HandshakeTimeout time.Duration
+	// MaxBytes and MaxBytesPerCertificate bound what requests of more than 4 KiB hold from their
+	// first byte until they are answered, on both listeners together: 64 MiB and 48 MiB.
+	MaxBytes, MaxBytesPerCertificate int
+	// MaxIncomplete bounds the requests that have begun and not ended: 8192.
+	MaxIncomplete int
+	// MessageTimeout is how long a request may pause, and how long it may take beyond a second for
+	// each KiB: 30 s.
+	MessageTimeout time.Duration
 	// MaxStreams bounds the calls in flight on one connection: 1024.
 	MaxStreams uint32
 	// MaxCalls bounds the unary calls in flight on the member: 8192.
@@ -165,6 +187,13 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.MaxPageBytes, 2<<20)
 	setDefault(&l.MaxListedLeases, 4096)
 	setDefault(&l.MaxConnections, 1024+fsm.MaxInstances)
+	setDefault(&l.MaxStrangers, 512+fsm.MaxInstances)
+	setDefault(&l.MaxStrangersPerAddress, 256+fsm.MaxInstances)
+	setDefault(&l.HandshakeTimeout, 10*time.Second)
+	setDefault(&l.MaxBytes, 64<<20)
+	setDefault(&l.MaxBytesPerCertificate, 48<<20)
+	setDefault(&l.MaxIncomplete, 8192)
+	setDefault(&l.MessageTimeout, 30*time.Second)
 	setDefault(&l.MaxStreams, 1024)
 	setDefault(&l.MaxCalls, 8192)
 	setDefault(&l.MaxWatches, 1024)
@@ -175,6 +204,16 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.MaxDeadline, time.Minute)
 	setDefault(&l.WriteTimeout, 30*time.Second)
 	return l
+}
+
+// DefaultLimits returns what the zero Limits stand for.
+func DefaultLimits() Limits { return Limits{}.withDefaults() }
+
+func (l Limits) places() places.Limits {
+	return places.Limits{
+		Connections: l.MaxConnections, PerAddress: l.MaxConnectionsPerAddress, PerIdentity: l.MaxConnectionsPerCertificate,
+		Strangers: l.MaxStrangers, StrangersPerAddress: l.MaxStrangersPerAddress,
+	}
 }
 
 func setDefault[T comparable](value *T, otherwise T) {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"buf.build/go/protovalidate"
-	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	channelz "google.golang.org/grpc/channelz/service"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/node"
+	"quorate/places"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -32,7 +32,6 @@ const (
 	keepaliveTime    = 30 * time.Second
 	keepaliveTimeout = 10 * time.Second
 	keepaliveMinimum = 5 * time.Second
-	handshakeTimeout = 10 * time.Second
 )
 
 // quietInterval lies between two looks of a server that stops at whether it still has calls to answer.
@@ -53,6 +52,10 @@ type Server struct {
 	inProcess *inProcessListener
 	running   sync.WaitGroup
 
+	// The connections of each port, and the requests that come over both.
+	grpcPlaces, httpPlaces *places.Table
+	intake                 *intake
+
 	// What is in flight, by kind.
 	calls, watches, renewals, questions atomic.Int64
 	panics                              atomic.Uint64
@@ -69,12 +72,14 @@ func New(config Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{config: config, inProcess: newInProcessListener()}
+	s.grpcPlaces, s.httpPlaces = places.NewTable(config.Limits.places()), places.NewTable(config.Limits.places())
+	s.intake = newIntake(&s.config.Limits)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	var err error
 	if s.validator, err = newValidator(services); err != nil {
 		return nil, err
 	}
-	s.grpc, s.inside = s.newGRPC(s.config.Limits.MaxStreams), s.newGRPC(math.MaxUint32)
+	s.grpc, s.inside = s.newGRPC(s.config.Limits.MaxStreams, s.intakeOptions()...), s.newGRPC(math.MaxUint32)
 	err = checkRules(rules, s.grpc.GetServiceInfo())
 	if err == nil {
 		err = s.openGateway()
@@ -87,6 +92,7 @@ func New(config Config) (*Server, error) {
 		s.grpc.Stop()
 		return nil, errors.Join(err, s.closeGateway())
 	}
+	s.running.Go(func() { s.intake.run(s.stopping) })
 	s.running.Go(func() {
 		if err := s.inside.Serve(s.inProcess); err != nil {
 			s.config.Logger.Error("the connection inside the process ended", slog.Any("error", err))
@@ -104,11 +110,11 @@ func (s *Server) closeGateway() error {
 }
 
 // newGRPC makes a server of all services, on each connection of which so many calls may be in flight.
-func (s *Server) newGRPC(streams uint32) *grpc.Server {
+func (s *Server) newGRPC(streams uint32, more ...grpc.ServerOption) *grpc.Server {
 	limits := s.config.Limits
-	server := grpc.NewServer(
+	server := countingServer{grpc.NewServer(append([]grpc.ServerOption{
 		grpc.Creds(newHandshaker(s.config.Credentials)),
-		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.ConnectionTimeout(limits.HandshakeTimeout),
 		grpc.MaxRecvMsgSize(limits.MaxRequestBytes),
 		grpc.MaxHeaderListSize(uint32(min(limits.MaxHeaderBytes, math.MaxInt32))),
 		grpc.MaxConcurrentStreams(streams),
@@ -116,16 +122,16 @@ func (s *Server) newGRPC(streams uint32) *grpc.Server {
 		grpc.ForceServerCodecV2(newFileCodec()),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinimum, PermitWithoutStream: true}),
-		grpc.UnaryInterceptor(s.unary),
-		grpc.StreamInterceptor(s.stream),
-	)
+		grpc.UnaryInterceptor(s.countedUnary),
+		grpc.StreamInterceptor(s.countedStream),
+	}, more...)...)}
 	for _, service := range services {
 		server.RegisterService(service.desc, service.implement(s))
 	}
 	healthpb.RegisterHealthServer(server, newHealth(s.ready, services))
 	reflection.Register(server)
 	channelz.RegisterChannelzServiceToServer(server)
-	return server
+	return server.Server
 }
 
 // ready returns why the member should not be asked, nil if it may.
@@ -138,7 +144,7 @@ func (s *Server) ready() error {
 
 // ServeGRPC serves gRPC until Shutdown, and then returns nil. It closes the listener.
 func (s *Server) ServeGRPC(listener net.Listener) error {
-	err := s.grpc.Serve(netutil.LimitListener(listener, s.config.Limits.MaxConnections))
+	err := s.grpc.Serve(s.grpcPlaces.Listen(listener))
 	if err == nil || errors.Is(err, grpc.ErrServerStopped) {
 		return nil
 	}
@@ -147,7 +153,7 @@ func (s *Server) ServeGRPC(listener net.Listener) error {
 
 // ServeHTTP serves REST until Shutdown, and then returns nil. It closes the listener.
 func (s *Server) ServeHTTP(listener net.Listener) error {
-	limited := netutil.LimitListener(listener, s.config.Limits.MaxConnections)
+	limited := s.httpPlaces.Listen(listener)
 	var err error
 	if s.http.TLSConfig != nil {
 		err = s.http.ServeTLS(limited, "", "")
