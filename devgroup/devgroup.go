@@ -57,7 +57,7 @@ type Options struct {
 	Log io.Writer
 	// Environment is added to that of the members, as NAME=VALUE.
 	Environment []string
-	// TLS is how Serve and Ready ask members that have certificates.
+	// TLS is how Serve, Ready and Leader ask members that have certificates.
 	TLS *tls.Config
 }
 
@@ -293,7 +293,7 @@ func (g *Group) Leader(ctx context.Context) (Member, error) {
 	var leader Member
 	err := waitUntil(ctx, "the group has a leader", func() bool {
 		for _, m := range g.Members {
-			if id, err := leaderBy(ctx, m); err == nil && id != "" {
+			if id, err := leaderBy(ctx, m, g.options.TLS); err == nil && id != "" {
 				leader, err = g.Member(id)
 				return err == nil
 			}
@@ -304,8 +304,8 @@ func (g *Group) Leader(ctx context.Context) (Member, error) {
 }
 
 // leaderBy asks one member who leads.
-func leaderBy(ctx context.Context, m Member) (string, error) {
-	conn, err := Dial(m)
+func leaderBy(ctx context.Context, m Member, config *tls.Config) (string, error) {
+	conn, err := DialTLS(m, config)
 	if err != nil {
 		return "", err
 	}

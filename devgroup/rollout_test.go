@@ -155,7 +155,7 @@ func TestInterruptedRollouts(t *testing.T) {
 	another := func(id string) {
 		testkit.Eventually(r.t, "there is another leader than "+id, func() bool {
 			for _, m := range r.Members {
-				if leader, err := leaderBy(ctx, m); m.ID != id && err == nil && leader != "" && leader != id {
+				if leader, err := leaderBy(ctx, m, nil); m.ID != id && err == nil && leader != "" && leader != id {
 					return true
 				}
 			}
@@ -190,7 +190,7 @@ func TestInterruptedRollouts(t *testing.T) {
 			m, err := r.Member(server)
 			r.must(err)
 			testkit.Eventually(r.t, server+" has lost the group", func() bool {
-				id, err := leaderBy(ctx, m)
+				id, err := leaderBy(ctx, m, nil)
 				return err != nil || id == "" // It answers no more than what is confirmed by a majority.
 			})
 			r.Mend()

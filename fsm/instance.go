@@ -67,7 +67,7 @@ func (a *application) registerInstance(c *logv1.RegisterInstance) (*logv1.Outcom
 	before, known := a.instances.byID.Get(c.GetId())
 	change := "registered"
 	switch {
-	case known && before.record.GetActor().GetName() != a.command.GetActor().GetName():
+	case known && !a.owns(a.command.GetActor(), before):
 		return nil, refuse(logv1.Kind_KIND_PRECONDITION, ReasonInstanceTaken, "id",
 			"instance %s is registered by somebody else; an operator can remove it", c.GetId())
 	case known && before.is(c.GetSession()):
@@ -77,6 +77,10 @@ func (a *application) registerInstance(c *logv1.RegisterInstance) (*logv1.Outcom
 		a.lose(false)
 	case a.instances.byID.Len() >= MaxInstances:
 		return nil, refuse(logv1.Kind_KIND_EXHAUSTED, ReasonTooManyInstances, "", "%d instances are registered, and more are not allowed", MaxInstances)
+	default:
+		if r := a.checkInstanceQuota(a.command.GetActor()); r != nil {
+			return nil, r
+		}
 	}
 	record := &quoratev1.Instance{Id: c.GetId(), Actor: a.actor(), RegisteredAt: a.wallTime(), Revision: a.clock.revision}
 	a.instances.byID.Set(c.GetId(), instance{record: record, session: c.GetSession()})
@@ -120,8 +124,9 @@ func (a *application) removeInstance(c *logv1.RemoveInstance) (*logv1.Outcome, *
 	}
 	change := "removed"
 	if c.GetSession() != "" {
-		if change = "left"; !known.is(c.GetSession()) {
-			return nil, staleSession(c.GetId())
+		change = "left"
+		if r := a.CheckHolder(a.command.GetActor(), c.GetId(), c.GetSession()); r != nil {
+			return nil, r
 		}
 	}
 	a.instances.byID.Delete(c.GetId())

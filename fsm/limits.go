@@ -96,6 +96,10 @@ const (
 
 	// MaxInstances is the most registered instances.
 	MaxInstances = 4096
+	// MaxProxyInstances is the most that one proxy's name has: a fleet may share a certificate.
+	MaxProxyInstances = 1024
+	// MaxViewerInstances is the most that one viewer or member has.
+	MaxViewerInstances = 16
 	// MinSessionBytes and MaxSessionBytes bound the session of an instance.
 	MinSessionBytes = 16
 	MaxSessionBytes = 64

@@ -18,7 +18,7 @@ import (
 // The directives of transcripts for partitions and instances. The leader has closed the gates before each command that wants it, unless it says gates=open.
 
 // partitionOptions are the names of arguments that are no partition ids.
-var partitionOptions = []string{"at", "to", "id", "actor", "applied", "barrier", "note", "expect", "times", "gates", "early", "verify", "servers"}
+var partitionOptions = []string{"at", "to", "id", "actor", "as", "applied", "barrier", "note", "expect", "times", "gates", "early", "verify", "servers"}
 
 // partitionCommand builds the commands of partitions and instances; nil where a directive is none. The i-th of times=N has ".i" at the end of the
 // partition's and the placement's name, where these end in a dot.

@@ -17,21 +17,24 @@ const (
 	gateGather = 5 * time.Millisecond
 	// instanceForget is the silence after which an instance is taken from the list.
 	instanceForget = 5 * time.Minute
+	// crowdedForget is that silence where its owner has used up his quota, so that instances which
+	// died don't keep their successors out for long. It is well above the longest lease.
+	crowdedForget = 30 * time.Second
 	// gateDuty is how often the leader looks for such instances.
 	gateDuty = 10 * time.Second
 )
 
 // RenewGate asks the leader for a gate lease, on any member. The lease is counted from before the call, and is good only if the call is
-// the instance's newest. Nothing is known after an error, and asking again is safe. An instance that isn't registered is refused with a *fsm.Refusal.
-func (n *Node) RenewGate(ctx context.Context, req *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+// the instance's newest. Nothing is known after an error, and asking again is safe. An instance that isn't registered, or isn't the caller's, is refused with a *fsm.Refusal.
+func (n *Node) RenewGate(ctx context.Context, by *quoratev1.Actor, req *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
 	const op = "renew gate"
 	var answer *peerv1.RenewGateResponse
 	err := n.AskLeader(ctx, op, func(ctx context.Context) error {
-		resp, err := n.renewGateHere(ctx, req)
+		resp, err := n.renewGateHere(ctx, by, req)
 		answer = &peerv1.RenewGateResponse{Response: resp}
 		return err
 	}, func(ctx context.Context, leader peerv1.PeerServiceClient) (err error) {
-		answer, err = leader.RenewGate(ctx, &peerv1.RenewGateRequest{Request: req})
+		answer, err = leader.RenewGate(ctx, &peerv1.RenewGateRequest{Request: req, Actor: by})
 		return err
 	})
 	if err != nil {
@@ -44,14 +47,14 @@ func (n *Node) RenewGate(ctx context.Context, req *quoratev1.RenewGateRequest) (
 }
 
 // renewGateHere answers a question if this member leads. The proof that no lease outlives what it says is in DESIGN.md.
-func (n *Node) renewGateHere(ctx context.Context, req *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+func (n *Node) renewGateHere(ctx context.Context, by *quoratev1.Actor, req *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
 	const op = "renew gate"
 	t := n.leading()
 	if t == nil {
 		return nil, &node.Error{Op: op, Kind: node.NotLeader}
 	}
 	state := stateOf(t)
-	if r := state.CheckInstance(req.GetId(), req.GetSession()); r != nil {
+	if r := state.CheckHolder(by, req.GetId(), req.GetSession()); r != nil {
 		return nil, r
 	}
 	who := fsm.InstanceSession{ID: req.GetId(), Session: req.GetSession()}
@@ -93,7 +96,7 @@ func (p peers) RenewGate(ctx context.Context, req *peerv1.RenewGateRequest) (*pe
 		if req.GetRequest() == nil {
 			return &node.Error{Op: op, Kind: node.Invalid, Err: errors.New("request: is missing")}
 		}
-		answer.Response, err = p.n.renewGateHere(ctx, req.GetRequest())
+		answer.Response, err = p.n.renewGateHere(ctx, req.GetActor(), req.GetRequest())
 		if refusal := (*fsm.Refusal)(nil); errors.As(err, &refusal) {
 			answer.Refusal, err = refusal.Refusal, nil
 		}

@@ -183,13 +183,14 @@ func (b *gateLeases) silent(state *fsm.State, now time.Duration) (found []fsm.In
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	registered := make(map[fsm.InstanceSession]bool)
+	crowded := state.CrowdedInstances()
 	for _, who := range state.InstanceSessions() {
 		registered[who] = true
 		heard := b.opened
 		if h := b.holders[who]; h != nil {
 			heard = max(heard, h.heard)
 		}
-		if now-heard > instanceForget {
+		if now-heard > instanceForget || crowded[who.ID] && now-heard > crowdedForget {
 			found = append(found, who)
 		}
 	}

@@ -125,8 +125,8 @@ func (r *IssueRequest) check() error {
 		return errors.New("pki: role: a member has no role")
 	case r.Person != "" && !personForm.MatchString(r.Person):
 		return fmt.Errorf("pki: person: %q does not match %s", r.Person, personForm)
-	case r.Person != "" && (r.Role < RoleViewer || r.Role > RoleAdministrator):
-		return errors.New("pki: role: a person is viewer, operator or administrator")
+	case r.Person != "" && r.Role != RoleProxy && (r.Role < RoleViewer || r.Role > RoleAdministrator):
+		return errors.New("pki: role: a person is viewer, operator, administrator or proxy")
 	case r.Person != "" && len(r.Hosts) > 0:
 		return errors.New("pki: hosts: a person has none")
 	case r.Validity != 0 && r.Validity < MinValidity:

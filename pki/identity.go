@@ -22,7 +22,11 @@ const (
 	RoleAdministrator
 )
 
-var roleNames = map[Role]string{RoleViewer: "viewer", RoleOperator: "operator", RoleAdministrator: "administrator"}
+// RoleProxy is the role of a program that keeps a write gate. It is outside the order: its value is
+// below all others, so that it has no right that is given to a role and those above.
+const RoleProxy Role = -1
+
+var roleNames = map[Role]string{RoleViewer: "viewer", RoleOperator: "operator", RoleAdministrator: "administrator", RoleProxy: "proxy"}
 
 // String returns the name of the role as it stands in certificates, "none" for the zero role.
 func (r Role) String() string {
@@ -32,14 +36,14 @@ func (r Role) String() string {
 	return "none"
 }
 
-// ParseRole returns the role of that name: viewer, operator or administrator.
+// ParseRole returns the role of that name: viewer, operator, administrator or proxy.
 func ParseRole(name string) (Role, error) {
 	for role, n := range roleNames {
 		if n == name {
 			return role, nil
 		}
 	}
-	return RoleNone, fmt.Errorf("pki: role: %q is not viewer, operator or administrator", name)
+	return RoleNone, fmt.Errorf("pki: role: %q is not viewer, operator, administrator or proxy", name)
 }
 
 // Identity is who a certificate says its holder is.
@@ -127,7 +131,7 @@ func parseURI(u *url.URL) (Identity, error) {
 	case "role":
 		role, err := ParseRole(name)
 		if err != nil {
-			return refuse("has no role that is viewer, operator or administrator")
+			return refuse("has no role that is viewer, operator, administrator or proxy")
 		}
 		return Identity{Site: u.Host, Role: role}, nil
 	}

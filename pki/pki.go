@@ -4,7 +4,7 @@
 // A site is one trust domain. Its authority signs two sorts of certificates, told apart by their single URI SAN:
 //
 //	spiffe://SITE/member/ID      a member of the group, which may speak raft
-//	spiffe://SITE/role/ROLE      a person (the name is the common name) who is viewer, operator or administrator
+//	spiffe://SITE/role/ROLE      a person (the name is the common name) who is viewer, operator, administrator or proxy
 //
 // Identity, not the host name, is what members check of each other: a member expects the certificate of one named
 // member of its own site, and nothing else will do. People's clients check the host name as well, as browsers do.

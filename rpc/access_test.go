@@ -21,8 +21,8 @@ import (
 )
 
 // accessDir has one file for each service, SERVICE.txt, with a line "METHOD ROLE audited|unaudited"
-// for each method. The files are never generated: they are the second opinion on the options in the
-// proto files.
+// for each method, and the word "proxy" after it if that role may call it too. The files are never
+// generated: they are the second opinion on the options in the proto files.
 const accessDir = "testdata/access"
 
 // access is what accessDir expects of a method.
@@ -30,6 +30,7 @@ type access struct {
 	method  protoreflect.MethodDescriptor
 	role    pki.Role
 	audited bool
+	proxy   bool
 }
 
 // expectedAccess reads accessDir, and fails the test unless it covers every method that is offered.
@@ -51,15 +52,16 @@ func expectedAccess(t *testing.T, offered map[string]grpc.ServiceInfo) []access 
 			if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 				continue
 			}
-			if len(words) != 3 || words[2] != "audited" && words[2] != "unaudited" {
-				t.Fatalf("%s: %q is not METHOD ROLE audited|unaudited", file, line)
+			proxy := len(words) == 4 && words[3] == "proxy"
+			if len(words) != 3 && !proxy || words[2] != "audited" && words[2] != "unaudited" {
+				t.Fatalf("%s: %q is not METHOD ROLE audited|unaudited [proxy]", file, line)
 			}
 			method, unknown := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service + "." + words[0]))
 			role, err := pki.ParseRole(words[1])
 			if err := errors.Join(unknown, err); err != nil {
 				t.Fatalf("%s: %q: %v", file, line, err)
 			}
-			all = append(all, access{method.(protoreflect.MethodDescriptor), role, words[2] == "audited"})
+			all = append(all, access{method.(protoreflect.MethodDescriptor), role, words[2] == "audited", proxy})
 		}
 	}
 	for service, info := range offered {
@@ -86,6 +88,7 @@ func TestRoles(t *testing.T) {
 		role        pki.Role
 	}{
 		{"member", people.member, pki.RoleViewer},
+		{"proxy", people.proxy, pki.RoleProxy},
 		{"viewer", people.viewer, pki.RoleViewer},
 		{"operator", people.operator, pki.RoleOperator},
 		{"administrator", people.administrator, pki.RoleAdministrator},
@@ -93,7 +96,7 @@ func TestRoles(t *testing.T) {
 		t.Run(caller.name, func(t *testing.T) {
 			conn := h.dial(t, caller.credentials)
 			for _, want := range expected {
-				name, allowed := fullName(want.method), caller.role >= want.role
+				name, allowed := fullName(want.method), caller.role >= want.role || caller.role == pki.RoleProxy && want.proxy
 				earlier := len(h.audited())
 				err := callEmpty(t, conn, want.method)
 				if denied := status.Code(err) == codes.PermissionDenied; denied == allowed {

@@ -95,7 +95,7 @@ func (g *gateService) RenewGate(ctx context.Context, request *quoratev1.RenewGat
 		request = proto.CloneOf(request)
 		request.NoWait = true
 	}
-	answer, err := g.server.config.Node.RenewGate(ctx, request)
+	answer, err := g.server.config.Node.RenewGate(ctx, callerFrom(ctx).actor(), request)
 	switch {
 	case err != nil && g.server.stopping.Err() != nil:
 		return nil, shuttingDown()
@@ -107,7 +107,7 @@ func (g *gateService) RenewGate(ctx context.Context, request *quoratev1.RenewGat
 	return answer, nil
 }
 
-// RemoveInstance takes an instance from the list: the session is its holder's right to that, and anybody else has to be an operator.
+// RemoveInstance takes an instance from the list: whoever registered it does so with the session, and anybody else has to be an operator.
 func (g *gateService) RemoveInstance(ctx context.Context, request *quoratev1.RemoveInstanceRequest) (*quoratev1.RemoveInstanceResponse, error) {
 	if who := callerFrom(ctx); request.GetSession() == "" && who.role < pki.RoleOperator {
 		return nil, permissionDenied(who, quoratev1.GateService_RemoveInstance_FullMethodName+" without the session", pki.RoleOperator)

@@ -220,6 +220,9 @@ func (s *Server) rest(gateway *runtime.ServeMux) http.Handler {
 func (s *Server) identified(gateway *runtime.ServeMux, serve func(http.ResponseWriter, *http.Request, pki.Identity)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, err := restCaller(r.TLS, s.config.Credentials != nil, r.RemoteAddr, s.config.Now())
+		if err == nil && who.role == pki.RoleProxy {
+			err = permissionDenied(who, r.Pattern, pki.RoleViewer)
+		}
 		if err != nil {
 			refuseREST(gateway, w, r, err)
 			return

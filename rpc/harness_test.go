@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -277,7 +279,7 @@ func restCall(t *testing.T, client *http.Client, method, url string, body any, h
 
 // site is a development authority with a member and one person of each role.
 type site struct {
-	member, viewer, operator, administrator, adapter *pki.Credentials
+	member, viewer, operator, administrator, adapter, proxy *pki.Credentials
 }
 
 func newSite(t *testing.T) *site {
@@ -291,6 +293,12 @@ func newSite(t *testing.T) *site {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if request.Role == pki.RoleProxy { // Its files make room for those of the viewer of its name.
+			if err := errors.Join(os.Rename(certFile, dir+"/proxy.pem"), os.Rename(keyFile, dir+"/proxy.key")); err != nil {
+				t.Fatal(err)
+			}
+			certFile, keyFile = dir+"/proxy.pem", dir+"/proxy.key"
+		}
 		c, err := pki.Load(certFile, keyFile, dir+"/"+pki.AuthorityFile)
 		if err != nil {
 			t.Fatal(err)
@@ -300,6 +308,7 @@ func newSite(t *testing.T) *site {
 	return &site{
 		member:        issue(pki.IssueRequest{Member: "m1", Hosts: []string{"127.0.0.1"}}),
 		adapter:       issue(pki.IssueRequest{Adapter: "a"}),
+		proxy:         issue(pki.IssueRequest{Person: "vera", Role: pki.RoleProxy}),
 		viewer:        issue(pki.IssueRequest{Person: "vera", Role: pki.RoleViewer}),
 		operator:      issue(pki.IssueRequest{Person: "otto", Role: pki.RoleOperator}),
 		administrator: issue(pki.IssueRequest{Person: "anna", Role: pki.RoleAdministrator}),
@@ -395,7 +404,7 @@ func (s *scripted) Propose(ctx context.Context, c *logv1.Command) (*logv1.Outcom
 	return s.propose(ctx, c)
 }
 
-func (s *scripted) RenewGate(ctx context.Context, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
+func (s *scripted) RenewGate(ctx context.Context, _ *quoratev1.Actor, request *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error) {
 	return s.renew(ctx, request)
 }
 

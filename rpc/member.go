@@ -10,6 +10,7 @@ import (
 
 	"quorate/loopback"
 	"quorate/node"
+	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -29,7 +30,19 @@ func (m *memberService) ListMembers(ctx context.Context, request *quoratev1.List
 	if err != nil {
 		return nil, err
 	}
+	if callerFrom(ctx).role == pki.RoleProxy {
+		members = whereToAsk(members)
+	}
 	return &quoratev1.ListMembersResponse{Header: header, Members: members}, nil
+}
+
+// whereToAsk returns what a client needs of the members to find them and their leader.
+func whereToAsk(members []*quoratev1.Member) []*quoratev1.Member {
+	brief := make([]*quoratev1.Member, len(members))
+	for i, m := range members {
+		brief[i] = &quoratev1.Member{Id: m.GetId(), Leader: m.GetLeader(), GrpcAddress: m.GetGrpcAddress()}
+	}
+	return brief
 }
 
 // TransferLeadership hands the Raft leadership to a voter.

@@ -22,6 +22,8 @@ type rule struct {
 	kind quoratev1.CallKind
 	// adapters may call it too, each for itself.
 	adapters bool
+	// proxies may call it too.
+	proxies bool
 }
 
 const (
@@ -39,7 +41,7 @@ var roles = map[quoratev1.Role]pki.Role{
 
 // thirdPartyRules are the rules of the services whose proto files are not Quorate's.
 var thirdPartyRules = map[string]rule{
-	"/grpc.health.v1.Health/Check": {role: pki.RoleViewer},
+	"/grpc.health.v1.Health/Check": {role: pki.RoleViewer, proxies: true},
 	"/grpc.health.v1.Health/List":  {role: pki.RoleViewer},
 	"/grpc.health.v1.Health/Watch": {role: pki.RoleViewer, kind: kindWatch},
 
@@ -66,7 +68,9 @@ func rulesOf(methods []protoreflect.MethodDescriptor) map[string]rule {
 	for _, method := range methods {
 		access := proto.GetExtension(method.Options(), quoratev1.E_Access).(*quoratev1.Access)
 		if role, ok := roles[access.GetRole()]; ok {
-			all[fullName(method)] = rule{role: role, audited: access.GetAudited(), kind: access.GetKind(), adapters: access.GetAdapters()}
+			all[fullName(method)] = rule{
+				role: role, audited: access.GetAudited(), kind: access.GetKind(), adapters: access.GetAdapters(), proxies: access.GetProxies(),
+			}
 		}
 	}
 	return all
@@ -107,13 +111,17 @@ func checkRules(rules map[string]rule, services map[string]grpc.ServiceInfo) err
 // May reports whether a role may call a method, by its full name, so that the web page offers
 // exactly what is allowed.
 func May(role pki.Role, method string) bool {
-	r, ok := rules[method]
-	return ok && role >= r.role
+	return rules[method].admits(role)
+}
+
+// admits reports whether a role may call the method. The zero rule admits none.
+func (r rule) admits(role pki.Role) bool {
+	return r.role != pki.RoleNone && role >= r.role || r.proxies && role == pki.RoleProxy
 }
 
 // authorize refuses a caller whose role is too low. A method without a rule is refused to all.
 func (c *call) authorize() error {
-	if c.rule.role != pki.RoleNone && c.caller.role >= c.rule.role || c.rule.adapters && c.caller.adapter {
+	if c.rule.admits(c.caller.role) || c.rule.adapters && c.caller.adapter {
 		return nil
 	}
 	return permissionDenied(c.caller, c.method, c.rule.role)

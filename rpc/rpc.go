@@ -56,7 +56,7 @@ type Node interface {
 	// Changed is closed when the next batch of entries has been applied.
 	Changed() <-chan struct{}
 	// RenewGate asks the leader for a gate lease, and waits until there is something to tell or for a quarter of the lease.
-	RenewGate(context.Context, *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error)
+	RenewGate(context.Context, *quoratev1.Actor, *quoratev1.RenewGateRequest) (*quoratev1.RenewGateResponse, error)
 	// Watch streams the events of a revision and later, 0 meaning from now on.
 	Watch(from uint64) (*node.Watch, error)
 	// Events returns what is kept of the events, once it reflects a revision.

@@ -131,8 +131,8 @@ func (l *gateLink) Renew(ctx context.Context, req *quoratev1.RenewGateRequest) (
 	began := time.Now()
 	var resp *quoratev1.RenewGateResponse
 	err := l.call(ctx, func(ctx context.Context, n nodeOf) (err error) {
-		if resp, err = n.RenewGate(ctx, req); err == nil && l.mutant == LeasesIgnored {
-			_, err = n.RenewGate(ctx, &quoratev1.RenewGateRequest{Id: req.GetId(), Session: req.GetSession(), GiveBack: true})
+		if resp, err = n.RenewGate(ctx, proxies, req); err == nil && l.mutant == LeasesIgnored {
+			_, err = n.RenewGate(ctx, proxies, &quoratev1.RenewGateRequest{Id: req.GetId(), Session: req.GetSession(), GiveBack: true})
 		}
 		return err
 	})

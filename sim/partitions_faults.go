@@ -10,14 +10,17 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
+// proxies is whom all instances belong to.
+var proxies = &quoratev1.Actor{Name: "proxies", Role: "proxy"}
+
 func registration(request, id, session string) *logv1.Command {
-	return &logv1.Command{RequestId: request, Actor: &quoratev1.Actor{Name: "proxies", Role: "viewer"}, Body: &logv1.Command_RegisterInstance{
+	return &logv1.Command{RequestId: request, Actor: proxies, Body: &logv1.Command_RegisterInstance{
 		RegisterInstance: &logv1.RegisterInstance{Id: id, Session: session},
 	}}
 }
 
 func removal(request, id, session string, drained bool) *logv1.Command {
-	return &logv1.Command{RequestId: request, Actor: &quoratev1.Actor{Name: "proxies", Role: "viewer"}, Body: &logv1.Command_RemoveInstance{
+	return &logv1.Command{RequestId: request, Actor: proxies, Body: &logv1.Command_RemoveInstance{
 		RemoveInstance: &logv1.RemoveInstance{Id: id, Session: session, Drained: drained},
 	}}
 }

@@ -61,6 +61,7 @@ func newPKIIssue(o *options, dir *string) *cobra.Command {
 		Short: "Issue the certificates of a member, for TLS and as an OPC UA application, or that of a person or an adapter",
 		Example: `  quorate pki issue --member m1 --host 10.0.0.1 --host m1.plant.example
   quorate pki issue --person ada --role operator
+  quorate pki issue --person edge --role proxy
   quorate pki issue --adapter north`,
 		Args: cobra.NoArgs,
 	}
@@ -71,10 +72,10 @@ func newPKIIssue(o *options, dir *string) *cobra.Command {
 	flags.BoolVar(&applicationOnly, "application-only", false, "only the OPC UA application certificate, for a member that has the other one")
 	flags.StringVar(&request.Person, "person", "", "`NAME` of a person")
 	flags.StringVar(&request.Adapter, "adapter", "", "`NAME` of an adapter, which may change its own devices only")
-	flags.StringVar(&role, "role", "", "what the person may do: viewer, operator or administrator")
+	flags.StringVar(&role, "role", "", "what the person may do: viewer, operator or administrator; proxy for a program that only keeps a write gate")
 	flags.DurationVar(&request.Validity, "validity", pki.DefaultValidity, "how long it lasts")
 	must(cmd.RegisterFlagCompletionFunc("role",
-		cobra.FixedCompletions([]string{"viewer", "operator", "administrator"}, cobra.ShellCompDirectiveNoFileComp)))
+		cobra.FixedCompletions([]string{"viewer", "operator", "administrator", "proxy"}, cobra.ShellCompDirectiveNoFileComp)))
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if request.Member != "" && len(request.Hosts) == 0 {
 			return errors.New("--host: missing; clients check the name or address by which they reach the member")

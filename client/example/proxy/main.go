@@ -40,7 +40,7 @@ func main() {
 	flag.StringVar(&c.gate.ID, "id", "", "name of this instance: no two may have one")
 	flag.DurationVar(&c.gate.WriteTimeout, "write-timeout", 10*time.Second, "how long a write may take; the backends have to keep to it")
 	flag.StringVar(&c.group.CAFile, "cacert", "", "the site's authority")
-	flag.StringVar(&c.group.CertFile, "cert", "", "certificate of this instance; a viewer's will do")
+	flag.StringVar(&c.group.CertFile, "cert", "", "certificate of this instance, of the role proxy")
 	flag.StringVar(&c.group.KeyFile, "key", "", "its key")
 	flag.Func("member", "gRPC address of a member of the group; may be repeated", func(address string) error {
 		c.group.Endpoints = append(c.group.Endpoints, address)

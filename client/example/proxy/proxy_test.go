@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -23,6 +22,7 @@ import (
 
 	"quorate/client"
 	"quorate/devgroup"
+	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/testkit"
 )
@@ -129,7 +129,7 @@ func (b *backend) lastWrite(partition string) time.Time {
 	return b.landed[partition]
 }
 
-// world is a group with a proxy in front of two backends, and a client for what an operator does.
+// world is a group with certificates, a proxy of the role proxy in front of two backends, and a client for what an operator does.
 type world struct {
 	t        *testing.T
 	ctx      context.Context
@@ -246,9 +246,16 @@ func start(t *testing.T) *world {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var log bytes.Buffer
-	if w.group, err = devgroup.Start(ctx, devgroup.Options{
-		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: testkit.Ports(t), Set: []string{devgroup.SteadyLeader}, Log: &log,
+	var log devgroup.Output
+	issue := authority(t)
+	administrator := issue(pki.IssueRequest{Person: "ada", Role: pki.RoleAdministrator})
+	if w.group, err = devgroup.Serve(ctx, devgroup.Options{
+		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: testkit.Ports(t), Log: &log,
+		Environment: []string{"QUORATE_RAFT_HEARTBEAT_TIMEOUT=1s"}, // The stalls of a busy machine shall cause no election.
+		TLS:         must(pki.Load(administrator.CertFile, administrator.KeyFile, administrator.CAFile))(t).ClientTLS(),
+	}, 3, func(member string) map[string]any {
+		files := issue(pki.IssueRequest{Member: member, Hosts: []string{"127.0.0.1"}})
+		return map[string]any{"dev": false, "tls": map[string]string{"ca": files.CAFile, "cert": files.CertFile, "key": files.KeyFile}}
 	}); err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
@@ -260,11 +267,10 @@ func start(t *testing.T) *world {
 			t.Log(log.String())
 		}
 	})
-	var endpoints []string
 	for _, m := range w.group.Members {
-		endpoints = append(endpoints, m.GRPC)
+		administrator.Endpoints = append(administrator.Endpoints, m.GRPC)
 	}
-	w.client = must(client.Open(ctx, client.Options{Endpoints: endpoints}))(t)
+	w.client = must(client.Open(ctx, administrator))(t)
 	t.Cleanup(func() {
 		if err := w.client.Close(); err != nil {
 			t.Error(err)
@@ -274,17 +280,39 @@ func start(t *testing.T) *world {
 		DrainBarrier: durationpb.New(barrier), MinDrainBarrier: durationpb.New(barrier), EarlyFloor: durationpb.New(0),
 	}}))(t)
 	must(w.client.Partitions().CreatePartitions(ctx, &quoratev1.CreatePartitionsRequest{Ids: []string{"moved", "stays"}, Placement: "b1"}))(t)
+	proxy := issue(pki.IssueRequest{Person: "edge", Role: pki.RoleProxy})
+	proxy.Endpoints = administrator.Endpoints
+	w.startProxy(proxy)
+	return w
+}
 
+// authority makes one, and returns how to get the files of a certificate from it.
+func authority(t *testing.T) (issue func(pki.IssueRequest) client.Options) {
+	dir := filepath.Join(t.TempDir(), "pki")
+	if err := pki.Init(dir, "demo"); err != nil {
+		t.Fatal(err)
+	}
+	return func(request pki.IssueRequest) client.Options {
+		cert, key, err := pki.Issue(dir, request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return client.Options{CAFile: filepath.Join(dir, pki.AuthorityFile), CertFile: cert, KeyFile: key}
+	}
+}
+
+func (w *world) startProxy(group client.Options) {
+	t := w.t
 	backends := map[string]*url.URL{}
 	for name, b := range w.backends {
 		backends[name] = must(url.Parse(b.URL))(t)
 	}
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	w.url = "http://" + listener.Addr().String()
-	running, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancel(w.ctx)
 	w.stop, w.ended = stop, make(chan error, 1)
 	go func() {
-		w.ended <- run(running, config{group: client.Options{Endpoints: endpoints}, gate: client.GateOptions{ID: "proxy-1", WriteTimeout: writeTimeout}, backends: backends}, listener)
+		w.ended <- run(running, config{group: group, gate: client.GateOptions{ID: "proxy-1", WriteTimeout: writeTimeout}, backends: backends}, listener)
 	}()
 	t.Cleanup(func() {
 		stop()
@@ -293,7 +321,6 @@ func start(t *testing.T) *world {
 		}
 		http.DefaultClient.CloseIdleConnections()
 	})
-	return w
 }
 
 // migrate moves a partition with the writers at it, and returns when the cutover had returned, and when the completion was asked for and had returned.

@@ -476,7 +476,7 @@ type Instance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 64 of a-z, 0-9, '-', '_' and '.', beginning with a letter or digit.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Who registered it. Nobody else can register under its id.
+	// Who registered it. Nobody else can register under its id, nor, below an operator, renew or remove it.
 	Actor        *Actor                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
 	RegisteredAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=registered_at,json=registeredAt,proto3" json:"registered_at,omitempty"`
 	// The Raft index at which this run of it was registered.
@@ -1301,15 +1301,18 @@ const file_quorate_v1_gate_proto_rawDesc = "" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\"\x7f\n" +
 	"\x15ListInstancesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x122\n" +
-	"\tinstances\x18\x02 \x03(\v2\x14.quorate.v1.InstanceR\tinstances2\x90\x05\n" +
+	"\tinstances\x18\x02 \x03(\v2\x14.quorate.v1.InstanceR\tinstances2\x96\x05\n" +
 	"\vGateService\x12P\n" +
 	"\tCheckGate\x12\x1c.quorate.v1.CheckGateRequest\x1a\x1d.quorate.v1.CheckGateResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12S\n" +
 	"\n" +
 	"CheckGates\x12\x1d.quorate.v1.CheckGatesRequest\x1a\x1e.quorate.v1.CheckGatesResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12\\\n" +
-	"\vStreamGates\x12\x1e.quorate.v1.StreamGatesRequest\x1a\x1f.quorate.v1.StreamGatesResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x03(\x010\x01\x12g\n" +
-	"\x10RegisterInstance\x12#.quorate.v1.RegisterInstanceRequest\x1a$.quorate.v1.RegisterInstanceResponse\"\b\x8a\xb5\x18\x04\b\x01\x10\x01\x12R\n" +
-	"\tRenewGate\x12\x1c.quorate.v1.RenewGateRequest\x1a\x1d.quorate.v1.RenewGateResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x02\x12a\n" +
-	"\x0eRemoveInstance\x12!.quorate.v1.RemoveInstanceRequest\x1a\".quorate.v1.RemoveInstanceResponse\"\b\x8a\xb5\x18\x04\b\x01\x10\x01\x12\\\n" +
+	"\vStreamGates\x12\x1e.quorate.v1.StreamGatesRequest\x1a\x1f.quorate.v1.StreamGatesResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x03(\x010\x01\x12i\n" +
+	"\x10RegisterInstance\x12#.quorate.v1.RegisterInstanceRequest\x1a$.quorate.v1.RegisterInstanceResponse\"\n" +
+	"\x8a\xb5\x18\x06\b\x01\x10\x01(\x01\x12T\n" +
+	"\tRenewGate\x12\x1c.quorate.v1.RenewGateRequest\x1a\x1d.quorate.v1.RenewGateResponse\"\n" +
+	"\x8a\xb5\x18\x06\b\x01\x18\x02(\x01\x12c\n" +
+	"\x0eRemoveInstance\x12!.quorate.v1.RemoveInstanceRequest\x1a\".quorate.v1.RemoveInstanceResponse\"\n" +
+	"\x8a\xb5\x18\x06\b\x01\x10\x01(\x01\x12\\\n" +
 	"\rListInstances\x12 .quorate.v1.ListInstancesRequest\x1a!.quorate.v1.ListInstancesResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
 var (

@@ -45,13 +45,14 @@ type GateServiceClient interface {
 	// StreamGates is CheckGates for many requests on one stream; answers come in the order of the requests. Requests that wait together share one
 	// confirmation of leadership; up to 64 are read before one is answered. An error ends the stream, after the answers before it.
 	StreamGates(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StreamGatesRequest, StreamGatesResponse], error)
-	// RegisterInstance makes an instance known, which may then hold a gate lease.
+	// RegisterInstance makes an instance known, which may then hold a gate lease. A proxy may have
+	// 1024, a viewer or a member 16; one more is RESOURCE_EXHAUSTED, reason TOO_MANY_INSTANCES.
 	RegisterInstance(ctx context.Context, in *RegisterInstanceRequest, opts ...grpc.CallOption) (*RegisterInstanceResponse, error)
 	// RenewGate asks for a gate lease. It is answered when the instance has something to learn, or after a quarter of gate_ttl; at once, where the call's
 	// deadline does not leave as much. It takes gate_ttl at most, whatever the deadline: a lease that comes later is over.
 	RenewGate(ctx context.Context, in *RenewGateRequest, opts ...grpc.CallOption) (*RenewGateResponse, error)
-	// RemoveInstance takes an instance from the list. Its session is the right to do so; without the
-	// session it takes an operator.
+	// RemoveInstance takes an instance from the list. Whoever registered it does so with its session;
+	// anything else takes an operator.
 	RemoveInstance(ctx context.Context, in *RemoveInstanceRequest, opts ...grpc.CallOption) (*RemoveInstanceResponse, error)
 	// ListInstances returns the registered instances.
 	ListInstances(ctx context.Context, in *ListInstancesRequest, opts ...grpc.CallOption) (*ListInstancesResponse, error)
@@ -155,13 +156,14 @@ type GateServiceServer interface {
 	// StreamGates is CheckGates for many requests on one stream; answers come in the order of the requests. Requests that wait together share one
 	// confirmation of leadership; up to 64 are read before one is answered. An error ends the stream, after the answers before it.
 	StreamGates(grpc.BidiStreamingServer[StreamGatesRequest, StreamGatesResponse]) error
-	// RegisterInstance makes an instance known, which may then hold a gate lease.
+	// RegisterInstance makes an instance known, which may then hold a gate lease. A proxy may have
+	// 1024, a viewer or a member 16; one more is RESOURCE_EXHAUSTED, reason TOO_MANY_INSTANCES.
 	RegisterInstance(context.Context, *RegisterInstanceRequest) (*RegisterInstanceResponse, error)
 	// RenewGate asks for a gate lease. It is answered when the instance has something to learn, or after a quarter of gate_ttl; at once, where the call's
 	// deadline does not leave as much. It takes gate_ttl at most, whatever the deadline: a lease that comes later is over.
 	RenewGate(context.Context, *RenewGateRequest) (*RenewGateResponse, error)
-	// RemoveInstance takes an instance from the list. Its session is the right to do so; without the
-	// session it takes an operator.
+	// RemoveInstance takes an instance from the list. Whoever registered it does so with its session;
+	// anything else takes an operator.
 	RemoveInstance(context.Context, *RemoveInstanceRequest) (*RemoveInstanceResponse, error)
 	// ListInstances returns the registered instances.
 	ListInstances(context.Context, *ListInstancesRequest) (*ListInstancesResponse, error)

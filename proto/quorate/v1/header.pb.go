@@ -230,7 +230,7 @@ type Actor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name from the certificate's URI SAN, or "anonymous" in dev.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// viewer, operator, administrator, member or adapter.
+	// viewer, operator, administrator, proxy, member or adapter.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// The address that the call came from.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`

@@ -1574,9 +1574,9 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\x10DATA_STATE_EMPTY\x10\x02\x12\x13\n" +
 	"\x0fDATA_STATE_LOST\x10\x03\x12\x15\n" +
 	"\x11DATA_STATE_BEHIND\x10\x04\x12\x14\n" +
-	"\x10DATA_STATE_MOVED\x10\x052\x9e\x05\n" +
-	"\rMemberService\x12V\n" +
-	"\vListMembers\x12\x1e.quorate.v1.ListMembersRequest\x1a\x1f.quorate.v1.ListMembersResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12m\n" +
+	"\x10DATA_STATE_MOVED\x10\x052\xa0\x05\n" +
+	"\rMemberService\x12X\n" +
+	"\vListMembers\x12\x1e.quorate.v1.ListMembersRequest\x1a\x1f.quorate.v1.ListMembersResponse\"\b\x8a\xb5\x18\x04\b\x01(\x01\x12m\n" +
 	"\x12TransferLeadership\x12%.quorate.v1.TransferLeadershipRequest\x1a&.quorate.v1.TransferLeadershipResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12R\n" +
 	"\tInitGroup\x12\x1c.quorate.v1.InitGroupRequest\x1a\x1d.quorate.v1.InitGroupResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12^\n" +
 	"\rReplaceMember\x12 .quorate.v1.ReplaceMemberRequest\x1a!.quorate.v1.ReplaceMemberResponse\"\b\x8a\xb5\x18\x04\b\x03\x10\x01\x12U\n" +

@@ -35,6 +35,7 @@ const (
 // MemberService shows the members of the group and changes who they are.
 type MemberServiceClient interface {
 	// ListMembers returns every member with what it says of itself; one that can't be asked is shown as unreachable.
+	// A proxy is told only id, leader and grpc_address.
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
 	// TransferLeadership hands the Raft leadership to a voter. It moves no ServiceLevel.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
@@ -135,6 +136,7 @@ func (c *memberServiceClient) RemoveMember(ctx context.Context, in *RemoveMember
 // MemberService shows the members of the group and changes who they are.
 type MemberServiceServer interface {
 	// ListMembers returns every member with what it says of itself; one that can't be asked is shown as unreachable.
+	// A proxy is told only id, leader and grpc_address.
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
 	// TransferLeadership hands the Raft leadership to a voter. It moves no ServiceLevel.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)

@@ -147,7 +147,9 @@ type Access struct {
 	// The limit that its calls count against. Required for a method that streams.
 	Kind CallKind `protobuf:"varint,3,opt,name=kind,proto3,enum=quorate.v1.CallKind" json:"kind,omitempty"`
 	// An adapter's certificate may call it too, if the request names that adapter.
-	Adapters      bool `protobuf:"varint,4,opt,name=adapters,proto3" json:"adapters,omitempty"`
+	Adapters bool `protobuf:"varint,4,opt,name=adapters,proto3" json:"adapters,omitempty"`
+	// A certificate of the role proxy may call it too. That role is outside the order of Role.
+	Proxies       bool `protobuf:"varint,5,opt,name=proxies,proto3" json:"proxies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +212,13 @@ func (x *Access) GetAdapters() bool {
 	return false
 }
 
+func (x *Access) GetProxies() bool {
+	if x != nil {
+		return x.Proxies
+	}
+	return false
+}
+
 var file_quorate_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
@@ -234,12 +243,13 @@ var File_quorate_v1_options_proto protoreflect.FileDescriptor
 const file_quorate_v1_options_proto_rawDesc = "" +
 	"\n" +
 	"\x18quorate/v1/options.proto\x12\n" +
-	"quorate.v1\x1a google/protobuf/descriptor.proto\"\x8e\x01\n" +
+	"quorate.v1\x1a google/protobuf/descriptor.proto\"\xa8\x01\n" +
 	"\x06Access\x12$\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x10.quorate.v1.RoleR\x04role\x12\x18\n" +
 	"\aaudited\x18\x02 \x01(\bR\aaudited\x12(\n" +
 	"\x04kind\x18\x03 \x01(\x0e2\x14.quorate.v1.CallKindR\x04kind\x12\x1a\n" +
-	"\badapters\x18\x04 \x01(\bR\badapters*X\n" +
+	"\badapters\x18\x04 \x01(\bR\badapters\x12\x18\n" +
+	"\aproxies\x18\x05 \x01(\bR\aproxies*X\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x01\x12\x11\n" +

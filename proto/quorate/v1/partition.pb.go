@@ -3023,7 +3023,7 @@ const file_quorate_v1_partition_proto_rawDesc = "" +
 	"\x1aPARTITION_TRANSITION_ABORT\x10\x06\x12\x1f\n" +
 	"\x1bPARTITION_TRANSITION_REPORT\x10\a\x12&\n" +
 	"\"PARTITION_TRANSITION_BARRIER_BEGUN\x10\b\x12'\n" +
-	"#PARTITION_TRANSITION_BARRIER_PASSED\x10\t2\xd5\f\n" +
+	"#PARTITION_TRANSITION_BARRIER_PASSED\x10\t2\xd7\f\n" +
 	"\x10PartitionService\x12g\n" +
 	"\x10CreatePartitions\x12#.quorate.v1.CreatePartitionsRequest\x1a$.quorate.v1.CreatePartitionsResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12[\n" +
 	"\fSetPlacement\x12\x1f.quorate.v1.SetPlacementRequest\x1a .quorate.v1.SetPlacementResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12d\n" +
@@ -3031,8 +3031,8 @@ const file_quorate_v1_partition_proto_rawDesc = "" +
 	"\fGetPartition\x12\x1f.quorate.v1.GetPartitionRequest\x1a .quorate.v1.GetPartitionResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
 	"\x0eListPartitions\x12!.quorate.v1.ListPartitionsRequest\x1a\".quorate.v1.ListPartitionsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
 	"\x0eListMigrations\x12!.quorate.v1.ListMigrationsRequest\x1a\".quorate.v1.ListMigrationsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12_\n" +
-	"\x0eListPlacements\x12!.quorate.v1.ListPlacementsRequest\x1a\".quorate.v1.ListPlacementsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12J\n" +
-	"\aResolve\x12\x1a.quorate.v1.ResolveRequest\x1a\x1b.quorate.v1.ResolveResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12b\n" +
+	"\x0eListPlacements\x12!.quorate.v1.ListPlacementsRequest\x1a\".quorate.v1.ListPlacementsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12L\n" +
+	"\aResolve\x12\x1a.quorate.v1.ResolveRequest\x1a\x1b.quorate.v1.ResolveResponse\"\b\x8a\xb5\x18\x04\b\x01(\x01\x12b\n" +
 	"\rStreamResolve\x12 .quorate.v1.StreamResolveRequest\x1a!.quorate.v1.StreamResolveResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x03(\x010\x01\x12a\n" +
 	"\x0eBeginMigration\x12!.quorate.v1.BeginMigrationRequest\x1a\".quorate.v1.BeginMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12d\n" +
 	"\x0fReportMigration\x12\".quorate.v1.ReportMigrationRequest\x1a#.quorate.v1.ReportMigrationResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12g\n" +

@@ -1303,8 +1303,10 @@ func (x *RenewServingResponse) GetDoubted() []string {
 }
 
 type RenewGateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Request       *v1.RenewGateRequest   `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Request *v1.RenewGateRequest   `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// Who asks. Members before command version 9 leave it out.
+	Actor         *v1.Actor `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1342,6 +1344,13 @@ func (*RenewGateRequest) Descriptor() ([]byte, []int) {
 func (x *RenewGateRequest) GetRequest() *v1.RenewGateRequest {
 	if x != nil {
 		return x.Request
+	}
+	return nil
+}
+
+func (x *RenewGateRequest) GetActor() *v1.Actor {
+	if x != nil {
+		return x.Actor
 	}
 	return nil
 }
@@ -1501,7 +1510,7 @@ var File_quorate_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/peer/v1/peer.proto\x12\x0fquorate.peer.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1aquorate/log/v1/entry.proto\x1a\x1dquorate/log/v1/identity.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/member.proto\"\xd7\x04\n" +
+	"\x1aquorate/peer/v1/peer.proto\x12\x0fquorate.peer.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1aquorate/log/v1/entry.proto\x1a\x1dquorate/log/v1/identity.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x17quorate/v1/member.proto\"\xd7\x04\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12'\n" +
@@ -1595,9 +1604,10 @@ const file_quorate_peer_v1_peer_proto_rawDesc = "" +
 	"\x05lacks\x18\b \x03(\tR\x05lacks\x12\x1a\n" +
 	"\bcompared\x18\t \x01(\bR\bcompared\x12\x18\n" +
 	"\adoubted\x18\n" +
-	" \x03(\tR\adoubted\"J\n" +
+	" \x03(\tR\adoubted\"s\n" +
 	"\x10RenewGateRequest\x126\n" +
-	"\arequest\x18\x01 \x01(\v2\x1c.quorate.v1.RenewGateRequestR\arequest\"\x81\x01\n" +
+	"\arequest\x18\x01 \x01(\v2\x1c.quorate.v1.RenewGateRequestR\arequest\x12'\n" +
+	"\x05actor\x18\x02 \x01(\v2\x11.quorate.v1.ActorR\x05actor\"\x81\x01\n" +
 	"\x11RenewGateResponse\x129\n" +
 	"\bresponse\x18\x01 \x01(\v2\x1d.quorate.v1.RenewGateResponseR\bresponse\x121\n" +
 	"\arefusal\x18\x02 \x01(\v2\x17.quorate.log.v1.RefusalR\arefusal\"N\n" +
@@ -1666,8 +1676,9 @@ var file_quorate_peer_v1_peer_proto_goTypes = []any{
 	(*v1.Member)(nil),                // 30: quorate.v1.Member
 	(*durationpb.Duration)(nil),      // 31: google.protobuf.Duration
 	(*v1.RenewGateRequest)(nil),      // 32: quorate.v1.RenewGateRequest
-	(*v1.RenewGateResponse)(nil),     // 33: quorate.v1.RenewGateResponse
-	(*v11.Refusal)(nil),              // 34: quorate.log.v1.Refusal
+	(*v1.Actor)(nil),                 // 33: quorate.v1.Actor
+	(*v1.RenewGateResponse)(nil),     // 34: quorate.v1.RenewGateResponse
+	(*v11.Refusal)(nil),              // 35: quorate.log.v1.Refusal
 }
 var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
 	25, // 0: quorate.peer.v1.Hello.data_state:type_name -> quorate.v1.DataState
@@ -1689,33 +1700,34 @@ var file_quorate_peer_v1_peer_proto_depIdxs = []int32{
 	31, // 16: quorate.peer.v1.UnreachableServer.age:type_name -> google.protobuf.Duration
 	31, // 17: quorate.peer.v1.RenewServingResponse.lease_time:type_name -> google.protobuf.Duration
 	32, // 18: quorate.peer.v1.RenewGateRequest.request:type_name -> quorate.v1.RenewGateRequest
-	33, // 19: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
-	34, // 20: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
-	1,  // 21: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
-	3,  // 22: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
-	5,  // 23: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
-	7,  // 24: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
-	9,  // 25: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
-	11, // 26: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
-	13, // 27: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
-	16, // 28: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
-	20, // 29: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
-	22, // 30: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
-	2,  // 31: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
-	4,  // 32: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
-	6,  // 33: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
-	8,  // 34: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
-	10, // 35: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
-	12, // 36: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
-	15, // 37: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
-	19, // 38: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
-	21, // 39: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
-	23, // 40: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
-	31, // [31:41] is the sub-list for method output_type
-	21, // [21:31] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	33, // 19: quorate.peer.v1.RenewGateRequest.actor:type_name -> quorate.v1.Actor
+	34, // 20: quorate.peer.v1.RenewGateResponse.response:type_name -> quorate.v1.RenewGateResponse
+	35, // 21: quorate.peer.v1.RenewGateResponse.refusal:type_name -> quorate.log.v1.Refusal
+	1,  // 22: quorate.peer.v1.PeerService.Greet:input_type -> quorate.peer.v1.GreetRequest
+	3,  // 23: quorate.peer.v1.PeerService.Propose:input_type -> quorate.peer.v1.ProposeRequest
+	5,  // 24: quorate.peer.v1.PeerService.ReadIndex:input_type -> quorate.peer.v1.ReadIndexRequest
+	7,  // 25: quorate.peer.v1.PeerService.ConfirmTerm:input_type -> quorate.peer.v1.ConfirmTermRequest
+	9,  // 26: quorate.peer.v1.PeerService.Status:input_type -> quorate.peer.v1.StatusRequest
+	11, // 27: quorate.peer.v1.PeerService.ReportDivergence:input_type -> quorate.peer.v1.ReportDivergenceRequest
+	13, // 28: quorate.peer.v1.PeerService.ChangeMembership:input_type -> quorate.peer.v1.ChangeMembershipRequest
+	16, // 29: quorate.peer.v1.PeerService.RenewServing:input_type -> quorate.peer.v1.RenewServingRequest
+	20, // 30: quorate.peer.v1.PeerService.RenewGate:input_type -> quorate.peer.v1.RenewGateRequest
+	22, // 31: quorate.peer.v1.PeerService.CheckAdapter:input_type -> quorate.peer.v1.CheckAdapterRequest
+	2,  // 32: quorate.peer.v1.PeerService.Greet:output_type -> quorate.peer.v1.GreetResponse
+	4,  // 33: quorate.peer.v1.PeerService.Propose:output_type -> quorate.peer.v1.ProposeResponse
+	6,  // 34: quorate.peer.v1.PeerService.ReadIndex:output_type -> quorate.peer.v1.ReadIndexResponse
+	8,  // 35: quorate.peer.v1.PeerService.ConfirmTerm:output_type -> quorate.peer.v1.ConfirmTermResponse
+	10, // 36: quorate.peer.v1.PeerService.Status:output_type -> quorate.peer.v1.StatusResponse
+	12, // 37: quorate.peer.v1.PeerService.ReportDivergence:output_type -> quorate.peer.v1.ReportDivergenceResponse
+	15, // 38: quorate.peer.v1.PeerService.ChangeMembership:output_type -> quorate.peer.v1.ChangeMembershipResponse
+	19, // 39: quorate.peer.v1.PeerService.RenewServing:output_type -> quorate.peer.v1.RenewServingResponse
+	21, // 40: quorate.peer.v1.PeerService.RenewGate:output_type -> quorate.peer.v1.RenewGateResponse
+	23, // 41: quorate.peer.v1.PeerService.CheckAdapter:output_type -> quorate.peer.v1.CheckAdapterResponse
+	32, // [32:42] is the sub-list for method output_type
+	22, // [22:32] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_quorate_peer_v1_peer_proto_init() }
