@@ -183,6 +183,18 @@ func (g *Gateway) Set() *quoratev1.RedundantSet { return g.current.Load().set }
 // Namespaces returns the URIs from FirstIndex on. They must not be modified.
 func (g *Gateway) Namespaces() []string { return g.current.Load().namespaces }
 
+// Connected reports whether any source is.
+func (g *Gateway) Connected() bool {
+	return slices.ContainsFunc(g.links(), func(l *link) bool { return l.Status().Connected })
+}
+
+// Review ends the connections to sources whose certificates would be refused now.
+func (g *Gateway) Review() {
+	for _, l := range g.links() {
+		l.Review()
+	}
+}
+
 func (g *Gateway) links() []*link { return g.current.Load().links }
 
 // route returns the source that has a namespace, nil if none of this set has.

@@ -29,6 +29,7 @@ type application struct {
 	users            *login.Users
 	userCertificates *certstore.Store
 	group            *groupTrust
+	revoked          *applicationRevocations
 }
 
 // OPCUADir is where a data directory has the certificates of OPC UA applications.
@@ -41,7 +42,7 @@ func UsersDir(dataDir string) string { return filepath.Join(OPCUADir(dataDir), "
 func UserFile(dataDir string) string { return filepath.Join(UsersDir(dataDir), "list") }
 
 func (p *parts) application() (*application, error) {
-	s, a := p.settings, &application{}
+	s, a := p.settings, &application{revoked: &applicationRevocations{site: p.settings.Site}}
 	own, err := p.applicationCertificate()
 	if err != nil {
 		return nil, err
@@ -58,7 +59,9 @@ func (p *parts) application() (*application, error) {
 	chain, _ := a.certificate()
 	p.checkApplicationHosts(chain)
 	if !s.OPCUA.TrustAll || !s.Dev {
-		options := certstore.Options{RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications}
+		options := certstore.Options{
+			RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.applications, Revoked: a.revoked.ofApplication,
+		}
 		if s.OPCUA.CA != "" {
 			options.Authorities = []string{s.OPCUA.CA}
 		}
@@ -71,6 +74,7 @@ func (p *parts) application() (*application, error) {
 	}
 	if a.userCertificates, err = certstore.Open(UsersDir(s.DataDir), certstore.Options{
 		Use: certstore.User, RequireRevocationLists: s.OPCUA.RequireRevocationLists, Logger: p.logger, Shared: a.group.userCertificates,
+		Revoked: a.revoked.ofUser,
 	}); err != nil {
 		return nil, err
 	}

@@ -21,6 +21,8 @@ const shownFingerprint = 32
 
 var errOnlyNone = errors.New("the source offers no security that this member knows: enable a policy there, or accept that with policy: None")
 
+var errSourceRevoked = errors.New("the source's certificate or ApplicationUri is revoked: quorate access list shows by whom")
+
 // sourceLogin is how a member logs in at sources, and which it believes.
 type sourceLogin struct {
 	settings    *Settings
@@ -67,6 +69,9 @@ func (l sourceLogin) password(source *quoratev1.Source) (password string, err er
 
 // verify judges a source's certificate by the lists for applications.
 func (l sourceLogin) verify(chain []byte) error {
+	if l.application.revoked.Certificate(chain) {
+		return errSourceRevoked
+	}
 	if l.application.trusted == nil {
 		return nil
 	}

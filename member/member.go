@@ -149,7 +149,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err := p.openOrigins(m); err != nil {
 		return nil, err
 	}
-	m.trust = application.group
+	m.trust, application.revoked.feed = application.group, m.revocations
 	m.trust.source, m.trust.caughtUp = m.node, m.registry.caughtUp.Load
 	if err := p.openGateway(m, application); err != nil {
 		return nil, err
@@ -180,6 +180,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	m.opcua, err = endpoint.New(endpoint.Config{
 		Member: s.Member, ApplicationURI: s.OPCUA.ApplicationURI, Group: endpoint.GroupOf(m.node.Node), Redundancy: manager,
 		Certificate: application.certificate, AllowNone: s.OPCUA.AllowNone, AllowAnonymous: s.OPCUA.AllowAnonymous,
+		Revocations:  application.revoked,
 		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates, Mirror: m.mirror.Mirror(),
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
 		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL}, Writes: m.writes,

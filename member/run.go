@@ -18,6 +18,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.running.Go(func() { m.revocations.follow(ctx) })
 	m.running.Go(func() { m.revocations.catchUp(ctx) })
+	m.running.Go(func() { m.reviewConnections(ctx) })
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
 	m.running.Go(func() { m.compareSources(ctx, p.settings.Gateway.CompareInterval) })

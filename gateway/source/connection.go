@@ -37,6 +37,7 @@ type connection struct {
 	calls   chan struct{} // one for each call under way
 	began   time.Time
 	relayed bool
+	verify  func() error // asks again what was asked before the session was opened
 	heard   atomic.Int64 // when the source last answered, as a time.Duration since began
 	latency atomic.Int64
 	names   namespaces
@@ -58,13 +59,14 @@ func (s *Source) connect(ctx context.Context, url string, dial func(context.Cont
 	options.RequestTimeout = cmp.Or(options.RequestTimeout, max(requestTimeout, 2*s.cfg.Timeout))
 	options.SessionTimeout = cmp.Or(options.SessionTimeout, max(session.Timeout, 2*s.cfg.Timeout))
 	options.Limits.MaxMessageSize = cmp.Or(options.Limits.MaxMessageSize, MaxResponseSize)
+	verify := keepQuestions(&options)
 	opening, cancel := context.WithTimeout(ctx, max(s.cfg.Timeout, minConnectTime))
 	defer cancel()
 	opened, err := session.Open(opening, url, options)
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{cfg: &s.cfg, session: opened, calls: make(chan struct{}, maxCalls), began: time.Now(), relayed: dial != nil}
+	c := &connection{cfg: &s.cfg, session: opened, calls: make(chan struct{}, maxCalls), began: time.Now(), relayed: dial != nil, verify: verify}
 	c.ctx, c.lose = context.WithCancelCause(ctx)
 	c.names.init()
 	c.layouts.reading, c.layouts.types = make(chan struct{}, 1), map[string]*layout{}
@@ -74,6 +76,27 @@ func (s *Source) connect(ctx context.Context, url string, dial func(context.Cont
 		return nil, fmt.Errorf("%s: %w", url, err)
 	}
 	return c, nil
+}
+
+// keepQuestions notes the certificates that options are asked about, and returns what asks again.
+func keepQuestions(options *session.Options) (again func() error) {
+	var asked []func() error
+	for _, verify := range []*func(string, []byte) error{&options.Verify, &options.VerifyRecipient} {
+		if ask := *verify; ask != nil {
+			*verify = func(url string, certificate []byte) error {
+				asked = append(asked, func() error { return ask(url, certificate) })
+				return ask(url, certificate)
+			}
+		}
+	}
+	return func() error {
+		for _, ask := range asked {
+			if err := ask(); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 }
 
 func (c *connection) prepare() error {

@@ -124,6 +124,15 @@ func (s *Source) Status() Status {
 	return status
 }
 
+// Review asks the session's Verify again, and ends the connection if the source is now refused.
+func (s *Source) Review() {
+	if c := s.current.Load(); c != nil {
+		if err := c.verify(); err != nil {
+			c.lose(err)
+		}
+	}
+}
+
 func (s *Source) run(ctx context.Context) {
 	urls := s.cfg.URLs
 	if len(urls) == 0 {
@@ -169,6 +178,7 @@ func (s *Source) serve(ctx context.Context, c *connection, url string) {
 	f := newFeed(c, &s.monitor)
 	s.monitor.attach(f)
 	s.current.Store(c)
+	s.Review() // One that was held while this connection was made has missed it.
 	s.running.Go(f.keep)
 	s.running.Go(f.watch)
 	s.running.Go(c.askForSigns)

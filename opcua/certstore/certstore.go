@@ -16,6 +16,7 @@ package certstore
 
 import (
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -71,6 +72,9 @@ type Options struct {
 	Authorities []string
 	// Shared, if set, is asked at each verification, and gives the same pointer until something changes.
 	Shared func() *Shared
+	// Revoked, if set, is asked about each whole chain that is trusted, from the leaf to the root.
+	// That its answers have changed makes no new Edition.
+	Revoked func(path []*x509.Certificate) bool
 	// RequireRevocationLists refuses certificates of an authority of which there is no list that is up to date
 	// (Part 4 §6.1.3: this check may be suppressed). A list that is there counts in any case.
 	RequireRevocationLists bool
@@ -172,7 +176,7 @@ func (s *Store) verify(l *lists, chain []byte, use Use) ua.StatusCode {
 		return ua.StatusBadCertificateInvalid
 	}
 	now := s.o.Now()
-	status := l.judge(certificates, now, use, s.o.RequireRevocationLists)
+	status := l.judge(certificates, now, use, &s.o)
 	if status == ua.StatusOK {
 		s.passed(certificates, now)
 	} else {

@@ -15,7 +15,7 @@ func (s *Store) VerifyAsPeer(chain []*x509.Certificate, shared *Shared) ua.Statu
 		l.add(file.certificates, file.revocations, true)
 	}
 	l.addShared(shared)
-	return l.judge(chain, s.o.Now(), s.o.Use, s.o.RequireRevocationLists)
+	return l.judge(chain, s.o.Now(), s.o.Use, &s.o)
 }
 
 // VerifyWithoutTrust judges an application's chain, leaf first, in all but whether it is trusted.
@@ -23,5 +23,5 @@ func VerifyWithoutTrust(chain []*x509.Certificate, shared *Shared, now time.Time
 	l := newLists()
 	l.addShared(shared)
 	l.add(chain[:1], nil, true)
-	return l.judge(chain, now, ClientApplication, false)
+	return l.judge(chain, now, ClientApplication, &Options{})
 }

@@ -12,7 +12,7 @@ import (
 
 // judge goes through the steps of Part 4 §6.1.3 in their order. The host name is for clients to check, and the
 // ApplicationUri is checked when a session is created, since it is named only then.
-func (l *lists) judge(shown []*x509.Certificate, now time.Time, use Use, strict bool) ua.StatusCode {
+func (l *lists) judge(shown []*x509.Certificate, now time.Time, use Use, o *Options) ua.StatusCode {
 	for _, c := range shown {
 		if status := checkKey(c); status != ua.StatusOK {
 			return status
@@ -38,7 +38,10 @@ func (l *lists) judge(shown []*x509.Certificate, now time.Time, use Use, strict 
 			return ua.StatusBadCertificateIssuerUseNotAllowed
 		}
 	}
-	return l.revocation(path, now, strict)
+	if o.Revoked != nil && o.Revoked(path) {
+		return ua.StatusBadCertificateRevoked
+	}
+	return l.revocation(path, now, o.RequireRevocationLists)
 }
 
 // either tells the leaf's status from its issuers'.

@@ -66,6 +66,8 @@ type Channel struct {
 	host   string // remote address without port, for the limit per host
 	order  uint64 // grows with each accepted connection
 	inUse  atomic.Bool
+	// verified says that clientChain is set, and has passed Config.Verify or is about to be judged by it.
+	verified atomic.Bool
 
 	// Set by the handshake, before the Handler sees the channel.
 	endpointURL    string

@@ -78,7 +78,9 @@ func (c *Channel) protect(f func() error) (err error) {
 // judge turns the error that ended the reading into what the client is told.
 func (c *Channel) judge(err error) ending {
 	var e ending
-	switch {
+	switch status := c.dismissed(); {
+	case status != ua.StatusOK:
+		e = ending{status, RejectSecurity, "client certificate is no longer accepted"}
 	case errors.As(err, &e):
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		e = ending{ua.StatusBadTimeout, RejectTimeout, "nothing came in time"}
@@ -216,7 +218,7 @@ func (c *Channel) awaitRequest() {
 func (c *Channel) setDeadline(t time.Time) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	if !c.out.closed {
+	if !c.out.closed && c.out.dismissal == ua.StatusOK {
 		c.deadline = t
 		_ = c.nc.SetReadDeadline(t)
 	}

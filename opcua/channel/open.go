@@ -77,7 +77,9 @@ func (c *Channel) open(chunk []byte) error {
 		}
 		defer release()
 		// At a renewal too: who is no longer trusted, or has expired, goes no further.
+		c.verified.Store(true)
 		if err := c.verifyClient(h.certificate); err != nil {
+			c.verified.Store(false)
 			return err
 		}
 	}
@@ -152,10 +154,7 @@ func (c *Channel) verifyClient(chain []byte) error {
 	}
 	if status := c.server.cfg.Verify(chain); status != ua.StatusOK {
 		c.handshake.Verdict = status
-		if conceal := c.server.cfg.Conceal; conceal != nil {
-			status = conceal(status)
-		}
-		return ending{status, RejectSecurity, "client certificate is not accepted"}
+		return ending{c.server.conceal(status), RejectSecurity, "client certificate is not accepted"}
 	}
 	return nil
 }

@@ -48,6 +48,8 @@ type outgoing struct {
 	corked bool // the reading goroutine will flush
 	closed bool
 	cause  ending
+	// dismissal, unless it is Good, ends the channel after the request that is being served.
+	dismissal ua.StatusCode
 
 	sequence uint32
 	token    *token // messages are sent with it
@@ -314,7 +316,7 @@ func (c *Channel) state() (closed, crowded bool) {
 	o, l := &c.out, &c.server.limits
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.closed, o.draining && !o.closed &&
+	return o.closed || o.dismissal != ua.StatusOK, o.draining && !o.closed &&
 		(o.inflight+len(o.buf) > l.MaxQueueBytes/2 || o.inflightMessages+o.messages > l.MaxQueueMessages/2)
 }
 

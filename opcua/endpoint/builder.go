@@ -67,16 +67,20 @@ func (b *builder) object(parent, refType, k space.Key, name string, typ uint32) 
 }
 
 // variable adds a variable of the state namespace below an object.
-func (b *builder) variable(parent, k space.Key, v variable, value space.ValueFunc) {
+func (b *builder) variable(parent, k space.Key, v variable, value space.ValueFunc, change ...func(*space.Node)) {
 	rank := space.RankScalar
 	if v.array {
 		rank = space.RankOneDimension
 	}
-	b.edit.Put(&space.Node{
+	n := &space.Node{
 		Key: k, Class: ua.NodeClassVariable, BrowseName: stateName(v.name), DisplayName: space.Text(v.name), Description: space.Text(v.description),
 		TypeDefinition: standard(id.BaseDataVariableType), DataType: standard(v.dataType), ValueRank: rank,
 		AccessLevel: space.AccessCurrentRead, Value: value,
-	})
+	}
+	for _, fn := range change {
+		fn(n)
+	}
+	b.edit.Put(n)
 	b.edit.Link(parent, space.HasComponent, k)
 }
 

@@ -111,6 +111,9 @@ type Config struct {
 	// UserCertificates are the users who are trusted by their certificates; nil takes none. Who has no role in Users is a viewer.
 	UserCertificates *certstore.Store
 
+	// Revocations are those who are refused whatever the lists say. It may be nil.
+	Revocations Revocations
+
 	// SetMaintenance is behind the method RequestServerStateChange. Without it the Server object has no such method.
 	SetMaintenance MaintenanceFunc
 
@@ -186,6 +189,8 @@ type Endpoint struct {
 	door    doorkeeper
 	push    pusher
 
+	reviewed reviewed
+
 	registered atomic.Bool // the discovery server may list this one
 
 	moved   func() // ends the subscription to Redundancy
@@ -240,6 +245,7 @@ func New(cfg Config) (*Endpoint, error) {
 		MethodAudits:    methodAudits(),
 		UserTokens:      cfg.userTokens(),
 		Authenticate:    cfg.authenticate,
+		Judge:           e.newJudge,
 		Exempt:          cfg.exempt,
 		Spare:           memberPlaces,
 		// Without allowAnonymous it takes a certificate to be without a user.

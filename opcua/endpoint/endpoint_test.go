@@ -181,7 +181,7 @@ func TestStateNamespaceFollowsTheGroup(t *testing.T) {
 	digest := g.Local().State.CurrentGeneration().GetDigest()
 	// The nodes follow the topology a moment after it was applied.
 	awaitValue(t, cfg, "ns=2;s=servers/m1/Role", "Primary")
-	expectValues(t, cfg, []any{uint64(1), digest, "ada", "line-a", uint64(1), digest, "Mid-apply", []string{"mid-apply: an apply lease is open"}, g.Local().State.Revision(), uint64(1), "Open", nil},
+	expectValues(t, cfg, []any{uint64(1), digest, "BadUserAccessDenied", "line-a", uint64(1), digest, "Mid-apply", []string{"mid-apply: an apply lease is open"}, g.Local().State.Revision(), uint64(1), "Open", nil},
 		"ns=2;s=topology/ConfigGenerationId", "ns=2;s=topology/TopologyDigest", "ns=2;s=topology/PublishedBy",
 		"ns=2;s=servers/m1/Set", "ns=2;s=servers/m1/ConfigGenerationId", "ns=2;s=servers/m1/TopologyDigest", "ns=2;s=servers/m1/Band",
 		"ns=2;s=servers/m1/BandReasons", "ns=2;s=servers/m1/Revision", "ns=2;s=servers/m1/LastApply/Generation", "ns=2;s=servers/m1/LastApply/State",

@@ -232,6 +232,8 @@ func (p *pusher) checkCertificate(ctx context.Context, c pushCall, chain []*x509
 		return ua.StatusBadCertificateHostNameInvalid
 	case len(leaf.ExtKeyUsage) > 0 && !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) && !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny):
 		return ua.StatusBadCertificateUseNotAllowed
+	case p.cfg.Revocations != nil && p.cfg.Revocations.Certificate(leaf.Raw):
+		return ua.StatusBadCertificateRevoked
 	}
 	items, status := p.groupItems(ctx, c)
 	if status != ua.StatusOK {

@@ -106,10 +106,7 @@ func (e *Endpoint) register(ctx context.Context, online bool, timeout time.Durat
 
 // verifyDiscoveryServer judges its certificate as that of any other application.
 func (c *Config) verifyDiscoveryServer(_ string, chain []byte) error {
-	if c.Applications == nil {
-		return nil
-	}
-	if status := c.Applications.Verify(chain); status != ua.StatusOK {
+	if status := c.verify(chain); status != ua.StatusOK {
 		return fmt.Errorf("its certificate is refused (%s); `quorate pki trust` takes one that was rejected", wire.StatusName(status))
 	}
 	return nil

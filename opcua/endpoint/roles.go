@@ -38,7 +38,7 @@ func (c *Config) roles() space.Roles {
 	for _, r := range wellKnownRoles {
 		roles.List = append(roles.List, space.Role{Key: standard(r.object), Least: space.Access{
 			Role:     uint8(r.least),
-			Named:    r.object == id.WellKnownRole_AuthenticatedUser,
+			Named:    r.object == id.WellKnownRole_AuthenticatedUser || r.least > server.RoleViewer,
 			OnlyRead: r.object == id.WellKnownRole_Anonymous && !c.AllowAnonymous,
 		}})
 	}

@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
 	"github.com/gopcua/opcua/ua"
@@ -13,6 +14,19 @@ import (
 	"quorate/opcua/server"
 	quoratev1 "quorate/proto/quorate/v1"
 )
+
+// Revocations say who has lost his right although the lists, or the lack of any, would let him in.
+// The stores have to know of them too, for users' certificates and for issuers that are not shown.
+type Revocations interface {
+	// Certificate is asked about what an application shows (DER, leaf first).
+	Certificate(chain []byte) bool
+	// Names is asked about a user, whose name is empty if he is anonymous, and his application.
+	Names(user, applicationURI string) bool
+}
+
+func (c *Config) revokes(user, applicationURI string) bool {
+	return c.Revocations != nil && c.Revocations.Names(user, applicationURI)
+}
 
 // offers are the endpoints. The strongest is offered first, since some clients take the first.
 func (c *Config) offers() []channel.SecurityOffer {
@@ -77,7 +91,12 @@ func (c *Config) userTokens() []*ua.UserTokenPolicy {
 }
 
 // verify judges the certificate of a client application, which is told less (certstore.OnWire).
-func (c *Config) verify(chain []byte) ua.StatusCode {
+func (c *Config) verify(chain []byte) ua.StatusCode { return c.verifyBy(c.Applications.Verify, chain) }
+
+func (c *Config) verifyBy(lists func([]byte) ua.StatusCode, chain []byte) ua.StatusCode {
+	if c.Revocations != nil && c.Revocations.Certificate(chain) {
+		return ua.StatusBadCertificateRevoked
+	}
 	if c.Applications == nil {
 		return ua.StatusOK
 	}
@@ -85,12 +104,21 @@ func (c *Config) verify(chain []byte) ua.StatusCode {
 	if own, _ := c.Certificate(); bytes.Equal(own, chain) {
 		return ua.StatusOK
 	}
-	return c.Applications.Verify(chain)
+	return lists(chain)
 }
 
-// authenticate finds out who a user is. Who is anonymous may look, where the settings allow it. Where they don't, the group's other
-// members still read, and do nothing else: they probe this one, and no user is at hand when they do.
+// authenticate is identify for those who are not revoked. That somebody is, only he can find out.
 func (c *Config) authenticate(given server.Credentials) (server.Identity, ua.StatusCode) {
+	who, status := c.identify(given)
+	if status == ua.StatusOK && c.revokes(who.Name, given.ApplicationURI) {
+		return server.Identity{}, ua.StatusBadUserAccessDenied
+	}
+	return who, status
+}
+
+// identify finds out who a user is. Who is anonymous may look, where the settings allow it. Where they don't, the group's other
+// members still read, and do nothing else: they probe this one, and no user is at hand when they do.
+func (c *Config) identify(given server.Credentials) (server.Identity, ua.StatusCode) {
 	switch given.Kind {
 	case ua.UserTokenTypeAnonymous:
 		switch {
@@ -105,6 +133,8 @@ func (c *Config) authenticate(given server.Credentials) (server.Identity, ua.Sta
 		if given.Application != nil && c.Applications != nil { // Where all are trusted, anybody is a new one for each guess.
 			application = certstore.Fingerprint(given.Application)
 		}
+		// Before the password is tried: if that is changed in between, the session ends and does not stay.
+		_, stamp := c.Users.Edition().Password(given.UserName)
 		user, err := c.Users.ApplicationPassword(given.UserName, given.Password, application, given.RemoteAddr)
 		switch {
 		case errors.Is(err, login.ErrBusy):
@@ -112,28 +142,31 @@ func (c *Config) authenticate(given server.Credentials) (server.Identity, ua.Sta
 		case err != nil:
 			return server.Identity{}, ua.StatusBadUserAccessDenied
 		}
-		return identityOf(user)
+		who, status := identityOf(user)
+		who.Proof.Password = cmp.Or(stamp, "none yet")
+		return who, status
 	case ua.UserTokenTypeCertificate:
-		return c.certifiedUser(given.Certificate)
+		return c.certifiedUser(c.rules(), given.Certificate)
 	}
 	return server.Identity{}, ua.StatusBadIdentityTokenRejected
 }
 
 // certifiedUser is who a certificate, of which the client has the key, says.
-func (c *Config) certifiedUser(certificate []byte) (server.Identity, ua.StatusCode) {
-	if c.UserCertificates.Verify(certificate) != ua.StatusOK {
+func (c *Config) certifiedUser(by Rules, certificate []byte) (server.Identity, ua.StatusCode) {
+	if by.userCertificates.Verify(certificate) != ua.StatusOK {
 		return server.Identity{}, ua.StatusBadIdentityTokenRejected
 	}
 	chain, err := appcert.ParseChain(certificate)
 	if err != nil {
 		return server.Identity{}, ua.StatusBadIdentityTokenInvalid
 	}
-	if c.Users != nil {
-		if user, ok := c.Users.Certificate(certstore.Fingerprint(chain[0].Raw)); ok {
-			return identityOf(user)
-		}
+	user, listed := by.users.Certificate(certstore.Fingerprint(chain[0].Raw))
+	if !listed {
+		user = login.User{Name: chain[0].Subject.CommonName, Role: server.RoleViewer.String()}
 	}
-	return server.Identity{Name: chain[0].Subject.CommonName, Role: server.RoleViewer}, ua.StatusOK
+	who, status := identityOf(user)
+	who.Proof = server.Proof{Certificate: string(certificate), Listed: listed}
+	return who, status
 }
 
 func identityOf(user login.User) (server.Identity, ua.StatusCode) {

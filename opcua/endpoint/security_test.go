@@ -322,7 +322,8 @@ func TestIdentities(t *testing.T) {
 		"anonymous without security": {server.Credentials{Kind: ua.UserTokenTypeAnonymous, PolicyURI: ua.SecurityPolicyURINone}, server.Identity{}, ua.StatusBadIdentityTokenRejected},
 		"issued token":               {server.Credentials{Kind: ua.UserTokenTypeIssuedToken}, server.Identity{}, ua.StatusBadIdentityTokenRejected},
 	} {
-		if got, status := c.authenticate(x.given); got != x.want || status != x.status {
+		got, status := c.authenticate(x.given)
+		if got.Proof = (server.Proof{}); got != x.want || status != x.status {
 			t.Errorf("%s: %+v, %v", name, got, status)
 		}
 	}

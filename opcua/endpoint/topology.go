@@ -22,7 +22,7 @@ var topologyVariables = []struct {
 		func(g *quoratev1.Generation) any { return g.GetDigest() }},
 	{variable{"PublishedAt", "Wall time of the publish.", id.UtcTime, false},
 		func(g *quoratev1.Generation) any { return g.GetPublishedAt().AsTime() }},
-	{variable{"PublishedBy", "Who published it.", id.String, false},
+	{variable{"PublishedBy", "Who published it; not for anonymous users.", id.String, false},
 		func(g *quoratev1.Generation) any { return g.GetActor().GetName() }},
 }
 
@@ -44,7 +44,7 @@ func (e *Endpoint) topologyNodes(b *builder) {
 				return null(ctx)
 			}
 			return good(ctx, v.value(g))
-		})
+		}, func(n *space.Node) { n.Named = v.name == "PublishedBy" }) // It names a person.
 	}
 }
 

@@ -224,13 +224,6 @@ func (u *Users) try(client, name string, password []byte) (User, error) {
 	return entry.User, nil
 }
 
-// Certificate returns the user of a certificate by its SHA-256 in lower-case hex. Whether the certificate itself is good is for others
-// to say.
-func (u *Users) Certificate(fingerprint string) (User, bool) {
-	user, ok := u.current().certificates[fingerprint]
-	return user, ok
-}
-
 // memory is by what a password is remembered. The hash is in it, so a password that was changed is forgotten.
 func (u *Users) memory(client, name string, password []byte, e passwordEntry) (key [sha256.Size]byte) {
 	mac := hmac.New(sha256.New, u.secret[:])

@@ -67,10 +67,10 @@ func TestPasswords(t *testing.T) {
 	u.try(t, "", right, home, ErrDenied)
 	u.try(t, strings.Repeat("n", MaxNameBytes+1), right, home, ErrDenied)
 	u.try(t, "ada", strings.Repeat("p", MaxPasswordBytes+1), home, ErrDenied)
-	if got, ok := u.Certificate(strings.Repeat("0a", 32)); !ok || got != (User{"bob", "viewer"}) {
+	if got, ok := u.Edition().Certificate(strings.Repeat("0a", 32)); !ok || got != (User{"bob", "viewer"}) {
 		t.Errorf("%v, %v", got, ok)
 	}
-	if _, ok := u.Certificate(strings.Repeat("0b", 32)); ok {
+	if _, ok := u.Edition().Certificate(strings.Repeat("0b", 32)); ok {
 		t.Error("an unknown certificate is somebody's")
 	}
 }

@@ -240,7 +240,7 @@ func (noSink) Event([]*ua.Variant) {}
 func (s *subscription) unmirror() {
 	s.engine.schedule.stop(&s.copy.timer)
 	kind := recordEnd
-	if s.engine.mirror.leaving() {
+	if s.engine.mirror.leaving() && !s.owner.Load().session.dismissed.Load() {
 		kind = recordOrphan
 	}
 	s.tellPeers(&record{Kind: kind}, nil)

@@ -84,6 +84,9 @@ type Config struct {
 	// users, and then UserTokens may offer no other kind. It is called on the goroutine of the connection.
 	Authenticate func(Credentials) (Identity, ua.StatusCode)
 
+	// Judge gives the rules of now, by which Server.Review judges. It may be nil if that is never called.
+	Judge func() Judge
+
 	// Exempt names the applications, by their ApplicationUris, that keep their sessions while the server is Shut, and for which there are spare places.
 	// It is no protection: without security a client says of itself what it likes. Nil is none. It must be cheap.
 	Exempt func(applicationURI string) bool

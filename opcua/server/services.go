@@ -22,6 +22,7 @@ type services struct {
 	engine     *engine
 	sessions   *sessions
 	admission  admission
+	reviews    reviews
 	errands    errands
 	trips      trips
 	refusals   refusals

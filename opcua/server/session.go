@@ -38,6 +38,7 @@ type session struct {
 	timer       timer
 	seen        atomic.Int64 // the schedule's time of the last request
 	gone        atomic.Bool  // no longer in the table
+	dismissed   atomic.Bool  // by a review: its subscriptions leave no shadows
 	pub         *publisher
 	exempt      bool // the spare places are for it
 	vanished    bool // its channel has ended; under sessions.mu
@@ -66,6 +67,7 @@ type session struct {
 type binding struct {
 	ch       secureChannel
 	identity Identity
+	proof    Proof  // kept apart: a user is the same however he has proven it
 	named    bool   // the user is not anonymous
 	subject  string // of the user's certificate, if he showed one
 }

@@ -183,22 +183,28 @@ func (v *services) activateSession(ch secureChannel, r *ua.ActivateSessionReques
 			return nil, ua.StatusBadApplicationSignatureInvalid
 		}
 	}
+	reviews := v.reviews.begun.Load()
 	identity, status := v.authenticate(s, ch, r)
 	if status != ua.StatusOK {
 		return nil, status
 	}
+	proof := identity.Proof
+	identity.Proof = Proof{}
 	if old != nil && old.ch != ch && old.identity != identity {
 		return nil, ua.StatusBadIdentityTokenRejected // Part 4 §5.7.3.1: a new channel does not change the user.
 	}
 	named := isNamed(r.UserIdentityToken)
-	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity, named: named, subject: subjectOf(r.UserIdentityToken)})
+	left, ok := v.sessions.bind(s, &binding{ch: ch, identity: identity, proof: proof, named: named, subject: subjectOf(r.UserIdentityToken)})
 	if !ok {
 		return nil, ua.StatusBadSessionClosed
 	}
 	if old != nil && (old.identity != identity || old.named != named) {
-		v.errands.end(s) // What one user has opened is not the next one's.
-		v.trips.end(s)
-		s.pub.userChanged()
+		v.userChanged(s)
+	}
+	if v.reviews.begun.Load() != reviews { // It may have missed this user.
+		if v.reviewSession(newHearing(v.cfg.Judge()), s, &Reviewed{}); s.gone.Load() {
+			return nil, ua.StatusBadUserAccessDenied
+		}
 	}
 	s.record.activated(r, identity)
 	if left != nil {

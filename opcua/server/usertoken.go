@@ -63,6 +63,8 @@ type Identity struct {
 	Role Role
 	// OnlyRead lets a session use the Read service, and no other than those that end things.
 	OnlyRead bool
+	// Proof goes from Config.Authenticate to the Judge. Nobody else is given it.
+	Proof Proof
 }
 
 // allows reports whether a session of that identity may make a request at all.
@@ -90,6 +92,8 @@ type Credentials struct {
 	// Application is the certificate (DER) of the client application, which has passed Config.Verify and proven that it has the key.
 	// Nil on channels without security.
 	Application []byte
+	// ApplicationURI is what the client calls itself. It is in Application, if there is one.
+	ApplicationURI string
 	// PolicyURI is the channel's security policy.
 	PolicyURI string
 	// RemoteAddr is where the client is: HOST:PORT.
@@ -167,7 +171,7 @@ func (v *services) authenticate(s *session, ch secureChannel, r *ua.ActivateSess
 	if policyURI == "" {
 		policyURI = s.policy
 	}
-	given := Credentials{Kind: kind, PolicyURI: s.policy, RemoteAddr: ch.RemoteAddr().String()}
+	given := Credentials{Kind: kind, ApplicationURI: s.application, PolicyURI: s.policy, RemoteAddr: ch.RemoteAddr().String()}
 	if s.policy != ua.SecurityPolicyURINone {
 		given.Application = leafOf(ch.ClientCertificate())
 	}

@@ -84,6 +84,8 @@ type Node struct {
 	// the events of an ObjectType; 0 is everybody. To others UserAccessLevel is 0 and UserExecutable
 	// false (Part 3 §5.6.2, §5.7).
 	Role uint8
+	// Named keeps the same from anonymous users. They may still browse the node.
+	Named bool
 	// Encrypted says that these take an encrypted channel too.
 	Encrypted bool
 	// Hidden says that Role and Encrypted hold for browsing and for the other attributes as well.

@@ -68,7 +68,7 @@ func (n *Node) Permissions(a Access) ua.PermissionType {
 		may |= mayRead | mayCall | mayHear
 	case n.Hidden && a.Role < n.Role, n.ThereFor != nil && !n.ThereFor(a.Role):
 		return ua.PermissionTypeNone
-	case a.Role < n.Role:
+	case a.Role < n.Role, n.Named && !a.Named:
 	case n.Class == ua.NodeClassVariable && n.Write != nil:
 		may |= mayRead | mayWrite
 	case n.Class == ua.NodeClassVariable, n.Class == ua.NodeClassVariableType:
@@ -100,7 +100,7 @@ func (n *Node) Restrictions() ua.AccessRestrictionType {
 // Check returns Good if a session may do a thing that the node's class has, or why it may not.
 // Which services a session has at all is for whoever serves the space to check.
 func (n *Node) Check(a Access, what ua.PermissionType) ua.StatusCode {
-	if n.Role == 0 && !n.Encrypted {
+	if n.Role == 0 && !n.Named && !n.Encrypted {
 		return ua.StatusOK
 	}
 	a.OnlyRead = false
@@ -115,7 +115,7 @@ func (n *Node) Check(a Access, what ua.PermissionType) ua.StatusCode {
 
 // Differs reports whether reading an attribute may give sessions different results.
 func (n *Node) Differs(attr ua.AttributeID) bool {
-	return n.Role > 0 || n.Encrypted || n.Personal ||
+	return n.Role > 0 || n.Named || n.Encrypted || n.Personal ||
 		attr == ua.AttributeIDRolePermissions || attr == ua.AttributeIDUserRolePermissions
 }
 
