@@ -69,7 +69,7 @@ func newMemberTable(o *quoratev1.GetOverviewResponse, r *reader, whole bool) mem
 			v.Raft = "learner"
 		case m.GetReachable() && m.GetLeader():
 			v.Raft = "leader"
-		case t.Changes && m.GetReachable() && v.Lacks() == "":
+		case t.Changes && m.GetReachable() && m.GetRefused() == "" && v.Lacks() == "":
 			v.Transfer = root + memberPath + "/transfer?" + url.Values{"to": {m.GetId()}}.Encode()
 		}
 		if m.GetReachable() {
@@ -88,7 +88,11 @@ func readMembers(ctx context.Context, r *reader) ([]part, error) {
 		return nil, err
 	}
 	table := newMemberTable(o, r, true)
-	return []part{{template: "member.head"}, {template: "member.table", data: table}, {template: "member.addresses", data: table}}, nil
+	return []part{
+		{template: "member.head"}, {template: "member.table", data: table},
+		{template: "member.addresses", data: table},
+		{template: "member.certificates", data: certificatesOf(o)},
+	}, nil
 }
 
 // transferView is what handing over the leadership does.

@@ -64,13 +64,17 @@ func newGroupView(member string, o *quoratev1.GetOverviewResponse, now time.Time
 	var term uint64
 	for _, m := range o.GetMembers() {
 		switch {
+		case m.GetRefused() != "" && !m.GetReachable():
+			continue
 		case !m.GetReachable():
 			silent = append(silent, m.GetId())
 			continue
 		case m.GetLeader() && m.GetTerm() >= term:
 			g.Leader, term = m.GetId(), m.GetTerm()
 		}
-		g.Reachable++
+		if m.GetRefused() == "" {
+			g.Reachable++
+		}
 		if m.GetDiverged() {
 			diverged = append(diverged, m.GetId())
 		}
@@ -104,8 +108,9 @@ func (g *groupView) alert(o *quoratev1.GetOverviewResponse, silent, diverged []s
 			"%s hears from no leader. What is shown is what %s knows: revision %d, generation %d. No change can be made until a majority of the voters is back.",
 			g.Member, g.Member, g.Revision, g.Generation)})
 	}
+	g.Alerts = append(g.Alerts, certificateAlerts(o)...)
 	for _, m := range o.GetMembers() {
-		if m.GetWaitsFor() != "" {
+		if m.GetWaitsFor() != "" && m.GetWaitsFor() != m.GetRefused() {
 			g.Alerts = append(g.Alerts, alert{Tone: toneBad, Title: m.GetId() + " waits", Path: root + memberPath, Text: m.GetWaitsFor() + "."})
 		}
 	}

@@ -31,8 +31,8 @@ type Options struct {
 	// Endpoints are the gRPC addresses of members, HOST:PORT: 1 to 32. Any member takes any call, so one is enough for as long as it is there.
 	Endpoints []string
 
-	// CAFile, CertFile and KeyFile are PEM files: the site's authority, and the certificate that says who calls. They are given together. The certificate
-	// is read again when its file changes.
+	// CAFile, CertFile and KeyFile are PEM files: the site's authority, and the certificate that says who calls. They are given together. Each new
+	// connection goes by the files as they are then.
 	CAFile, CertFile, KeyFile string
 	// TLS takes their place. Where neither is given the connections are in plain text, which only `quorate dev` takes.
 	TLS *tls.Config
@@ -88,11 +88,7 @@ func (o *Options) transport() (credentials.TransportCredentials, error) {
 	case files && o.TLS != nil:
 		return nil, errors.New("client: Options.TLS: it is given, and files as well")
 	case files:
-		config, err := tlsFromFiles(o.CAFile, o.CertFile, o.KeyFile)
-		if err != nil {
-			return nil, err
-		}
-		return credentials.NewTLS(config), nil
+		return tlsFromFiles(o.CAFile, o.CertFile, o.KeyFile)
 	case o.TLS != nil:
 		return credentials.NewTLS(o.TLS), nil
 	}

@@ -17,6 +17,7 @@ import (
 
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/testkit"
 )
 
 func TestOptionsThatAreWrong(t *testing.T) {
@@ -111,11 +112,11 @@ func TestMutualTLS(t *testing.T) {
 	}
 
 	// A member's own certificate is asked for: a person's is of the same authority.
-	config, err := tlsFromFiles(filepath.Join(dir, "ca.pem"), cert, key)
+	transport, err := tlsFromFiles(filepath.Join(dir, "ca.pem"), cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := config.VerifyConnection(tls.ConnectionState{PeerCertificates: parsed(t, cert)}); err == nil || !strings.Contains(err.Error(), "not that of a member") {
+	if err := transport.(freshTLS).config().VerifyConnection(tls.ConnectionState{PeerCertificates: parsed(t, cert)}); err == nil || !strings.Contains(err.Error(), "not that of a member") {
 		t.Errorf("a person passes for a member, error %v", err)
 	}
 	// Nor is one of another authority believed.
@@ -130,6 +131,9 @@ func TestMutualTLS(t *testing.T) {
 	if err := getPartition(ctx, stranger); err == nil || !strings.Contains(err.Error(), "certificate signed by unknown authority") {
 		t.Errorf("error %v", err)
 	}
+	// Until its file has that authority.
+	replace(filepath.Join(other, "ca.pem"), filepath.Join(dir, "ca.pem"))
+	testkit.Eventually(t, "the client has taken the authority", func() bool { return getPartition(t.Context(), stranger) == nil })
 }
 
 // TestGateOverTheClient shows how the answers of members become what a gate wants to know.

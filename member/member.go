@@ -60,6 +60,8 @@ type Member struct {
 	registry *registryFeed
 
 	revocations *revocationFeed
+	// certificates is set before the node is opened.
+	certificates *certificateWatch
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
@@ -139,6 +141,9 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	}
 	application, err := p.application()
 	if err != nil {
+		return nil, err
+	}
+	if m.certificates, err = p.watchCertificates(m.metrics, credentials, application); err != nil {
 		return nil, err
 	}
 	p.registerPeerServices(m)
@@ -339,10 +344,12 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 
 // status is what this member says of itself to the others, once there is a manager that knows.
 func (m *Member) status() *quoratev1.Member {
+	status := &quoratev1.Member{}
 	if manager := m.manager.Load(); manager != nil {
-		return manager.Status()
+		status = manager.Status()
 	}
-	return &quoratev1.Member{}
+	status.Certificates = m.certificates.certificates()
+	return status
 }
 
 // For how long the end of a member is announced over OPC UA, as State=Shutdown and SecondsTillShutdown (OPC 10000-5 §12.10),

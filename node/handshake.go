@@ -151,11 +151,13 @@ func (t *NetTransport) dial(ctx context.Context, id, target string, kind byte) (
 	return conn, err
 }
 
-func (t *NetTransport) handshake(ctx context.Context, id, target string, kind byte) (net.Conn, *peerv1.Hello, error) {
+func (t *NetTransport) handshake(ctx context.Context, id, target string, kind byte) (_ net.Conn, _ *peerv1.Hello, err error) {
 	mine, err := t.host.Hello(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
+	shown := t.ownCertificate()
+	defer func() { t.noteHandshake(mine.GetMember(), id, shown, err) }()
 	first, err := appendHello([]byte{streamHello}, mine)
 	if err != nil {
 		return nil, nil, err
@@ -209,7 +211,7 @@ func (t *NetTransport) connect(ctx context.Context, id, target string, first ...
 	}
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if t.creds != nil {
-		secured := tls.Client(conn, t.creds.MemberClientTLS(id))
+		secured := tls.Client(conn, t.clientTLS(id))
 		if err := secured.HandshakeContext(ctx); err != nil {
 			_ = conn.Close()
 			return nil, err

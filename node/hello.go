@@ -179,6 +179,10 @@ func (n *Node) greetAll() {
 		if string(s.ID) != n.cfg.ID {
 			// Who doesn't answer is missing among the meetings.
 			greeting.Go(func() { _, _ = n.greet(ctx, string(s.ID), string(s.Address)) })
+			if t, ok := n.cfg.Transport.(certifying); ok && !n.moved() && t.InDoubt(string(s.ID)) {
+				// Connections that stand say nothing of the next one. The transport notes how it goes.
+				greeting.Go(func() { _, _ = n.cfg.Transport.Handshake(ctx, string(s.ID), string(s.Address)) })
+			}
 		}
 	}
 	greeting.Wait()

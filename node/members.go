@@ -35,6 +35,7 @@ func (n *Node) askAll(ctx context.Context) []*quoratev1.Member {
 		wg.Go(func() { members[i] = n.describe(ctx, s) })
 	}
 	wg.Wait()
+	markRefused(members)
 	return members
 }
 
@@ -54,7 +55,7 @@ func (n *Node) describe(ctx context.Context, s raft.Server) *quoratev1.Member {
 	m.Id, m.RaftAddress = string(s.ID), string(s.Address)
 	m.KnownRevision = n.identity.get().GetPositions()[m.Id].GetIndex()
 	if refused := n.met()[m.Id].refused; refused != nil && !m.Reachable {
-		m.WaitsFor = refused.Error()
+		m.WaitsFor, m.Refused = refused.Error(), refused.Error()
 	}
 	m.Suffrage = quoratev1.Suffrage_SUFFRAGE_LEARNER
 	if s.Suffrage == raft.Voter {
@@ -95,7 +96,7 @@ func (n *Node) self() *quoratev1.Member {
 	m.CommitRevision = n.raft.CommitIndex()
 	m.LeaderContactAge = durationpb.New(n.QuorumContact())
 	m.Digest, m.DigestRevision = n.machine.marks.latest()
-	m.Diverged = n.Diverged()
+	m.Diverged, m.Refusals = n.Diverged(), n.refusals()
 	m.GroupId, _ = n.group()
 	m.RaftAddress, m.DataState, m.WaitsFor = n.address(), n.dataState(), n.waitsFor()
 	return m

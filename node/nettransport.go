@@ -72,7 +72,8 @@ type NetTransport struct {
 	pending   *places.Table
 	slots     chan struct{}
 	// callers counts the connections that the peer service took.
-	callers atomic.Uint64
+	callers    atomic.Uint64
+	handshakes handshakes
 
 	mu     sync.Mutex
 	closed bool

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/fsm"
+	"quorate/owner"
 )
 
 // The names of directories beside a raft directory: one that is being written, and one that was replaced.
@@ -42,7 +43,7 @@ func WriteRefounded(dir, kind string, state *fsm.State) error {
 		dir = target
 	}
 	parent := filepath.Dir(dir)
-	if err := os.MkdirAll(parent, 0o700); err != nil {
+	if err := owner.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
 	fresh, err := writeBeside(dir, kind, state)
@@ -85,10 +86,28 @@ func writeBeside(dir, kind string, state *fsm.State) (string, error) {
 	if err == nil {
 		err = errors.Join(storeRefounded(storage, state), storage.Close(), syncDirectory(fresh))
 	}
+	if err == nil {
+		err = inherit(fresh, dir)
+	}
 	if err != nil {
 		return "", errors.Join(err, os.RemoveAll(fresh))
 	}
 	return fresh, nil
+}
+
+// inherit gives a fresh directory the owner and mode of the one that it is to replace, so that the
+// member can open what root has recovered.
+func inherit(fresh, dir string) error {
+	if info, err := os.Stat(dir); err == nil {
+		if err := os.Chmod(fresh, info.Mode().Perm()); err != nil {
+			return err
+		}
+	}
+	theirs, err := owner.Of(dir)
+	if err != nil {
+		return err
+	}
+	return theirs.Give(fresh)
 }
 
 // storeRefounded gives empty stores one snapshot and its term. The log stays empty, so whoever joins is sent that snapshot.

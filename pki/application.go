@@ -35,7 +35,7 @@ func EnsureApplicationCertificate(dir, applicationURI string, hosts []string, no
 		return nil, nil, err
 	}
 	certFile := ApplicationCertificateFile(dir)
-	key, err = ensureRSAKey(filepath.Join(dir, applicationDir, applicationKeyFile), applicationKeyBits)
+	key, err = ensureRSAKey(ApplicationKeyFile(dir), applicationKeyBits)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -56,6 +56,11 @@ func EnsureApplicationCertificate(dir, applicationURI string, hosts []string, no
 // ApplicationCertificateFile is where [EnsureApplicationCertificate] keeps the certificate of dir.
 func ApplicationCertificateFile(dir string) string {
 	return filepath.Join(dir, applicationDir, applicationCertFile)
+}
+
+// ApplicationKeyFile is where it keeps the key.
+func ApplicationKeyFile(dir string) string {
+	return filepath.Join(dir, applicationDir, applicationKeyFile)
 }
 
 func parseApplicationURI(text string) (*url.URL, error) {

@@ -64,8 +64,8 @@ func IssueApplication(dir string, r ApplicationRequest) (certFile, keyFile strin
 	if err != nil {
 		return "", "", err
 	}
-	if r.Validity != 0 && r.Validity < MinValidity {
-		return "", "", fmt.Errorf("pki: validity: %s is below %s", r.Validity, MinValidity)
+	if err := checkValidity(r.Validity); err != nil {
+		return "", "", err
 	}
 	now := r.Now
 	if now.IsZero() {
@@ -82,12 +82,8 @@ func IssueApplication(dir string, r ApplicationRequest) (certFile, keyFile strin
 	if !now.Before(authority.NotAfter) {
 		return "", "", fmt.Errorf("pki: the authority for applications expired on %s", authority.NotAfter.Format(time.DateOnly))
 	}
-	validity := r.Validity
-	if validity == 0 {
-		validity = DefaultValidity
-	}
-	if template.NotAfter = now.Add(validity); template.NotAfter.After(authority.NotAfter) {
-		template.NotAfter = authority.NotAfter
+	if template.NotAfter, err = spreadEnd(now, r.Validity, authority, takenEnds(dir)); err != nil {
+		return "", "", err
 	}
 	key, err := rsa.GenerateKey(rand.Reader, applicationKeyBits)
 	if err != nil {
@@ -114,18 +110,19 @@ func ensureApplicationAuthority(dir, site string, now time.Time) (*x509.Certific
 		return nil, nil, err
 	}
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-		if err := makeApplicationAuthority(file, site, now, key); err != nil {
+		der, err := signApplicationAuthority(site, now, key)
+		if err == nil {
+			err = writeNew(file, certificateMode, encodeCertificate(der))
+		}
+		if err != nil {
 			return nil, nil, err
 		}
 	}
-	certificates, err := readCertificates(file)
+	by, err := issuerIn(file, key)
 	if err != nil {
 		return nil, nil, err
 	}
-	authority := certificates[0]
-	if public, ok := authority.PublicKey.(*rsa.PublicKey); !ok || !public.Equal(key.Public()) || !authority.IsCA {
-		return nil, nil, fmt.Errorf("pki: %s is not the authority whose key is beside it", file)
-	}
+	authority := by.certificate
 	list := filepath.Join(dir, ApplicationRevocationFile)
 	if _, err := os.Lstat(list); errors.Is(err, fs.ErrNotExist) {
 		der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
@@ -141,13 +138,13 @@ func ensureApplicationAuthority(dir, site string, now time.Time) (*x509.Certific
 	return authority, key, nil
 }
 
-func makeApplicationAuthority(file, site string, now time.Time, key *rsa.PrivateKey) error {
+func signApplicationAuthority(site string, now time.Time, key *rsa.PrivateKey) ([]byte, error) {
 	id, err := keyID(key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: applicationAuthorityPrefix + site, Organization: []string{"Quorate"}}, //nolint:misspell // the field of pkix has this spelling
+		Subject:               authorityName(applicationAuthorityPrefix + site),
 		NotBefore:             now.Add(-Backdating),
 		NotAfter:              now.Add(AuthorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -160,9 +157,9 @@ func makeApplicationAuthority(file, site string, now time.Time, key *rsa.Private
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return fmt.Errorf("pki: sign the authority for applications: %w", err)
+		return nil, fmt.Errorf("pki: sign the authority for applications: %w", err)
 	}
-	return writeNew(file, certificateMode, encodeCertificate(der))
+	return der, nil
 }
 
 // applicationTemplate has what Part 6 §6.2.2 asks of an application instance certificate.

@@ -39,12 +39,25 @@ func initAt(dir, site string, now time.Time) error {
 	if !validSite(site) {
 		return fmt.Errorf("pki: site: %q is not a name of lower-case labels, at most %d bytes", site, maxSiteBytes)
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, der, err := newAuthorityOf(site, false, now)
 	if err != nil {
-		return fmt.Errorf("pki: make the authority's key: %w", err)
+		return err
 	}
+	return writePair(filepath.Join(dir, AuthorityFile), filepath.Join(dir, authorityKeyFile), der, key)
+}
+
+// authorityName says what a development authority is. Its serial number tells it from the one that
+// it replaces, for programs that find an issuer by name.
+func authorityName(common string) pkix.Name {
+	return pkix.Name{
+		CommonName: common, SerialNumber: rand.Text()[:8],
+		Organization: []string{"Quorate"}, OrganizationalUnit: []string{"Development, not for production"}, //nolint:misspell // the fields of pkix have this spelling
+	}
+}
+
+func signAuthority(site string, now time.Time, key crypto.Signer) ([]byte, error) {
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "Quorate development authority of " + site},
+		Subject:               authorityName("Quorate development authority of " + site),
 		URIs:                  []*url.URL{{Scheme: "spiffe", Host: site}},
 		NotBefore:             now.Add(-Backdating),
 		NotAfter:              now.Add(AuthorityValidity),
@@ -55,9 +68,9 @@ func initAt(dir, site string, now time.Time) error {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return fmt.Errorf("pki: sign the authority's certificate: %w", err)
+		return nil, fmt.Errorf("pki: sign the authority's certificate: %w", err)
 	}
-	return writePair(filepath.Join(dir, AuthorityFile), filepath.Join(dir, authorityKeyFile), der, key)
+	return der, nil
 }
 
 // IssueRequest says what certificate to issue. Exactly one of Member and Person is set.
@@ -72,7 +85,8 @@ type IssueRequest struct {
 	Adapter string
 	// Role is what the person may do; a member has none.
 	Role Role
-	// Validity is how long it lasts: 0 means DefaultValidity. It never outlasts the authority.
+	// Validity is how long it lasts: 0 means DefaultValidity. It never outlasts the authority,
+	// and is shortened so that no other certificate of the directory ends within an hour of it.
 	Validity time.Duration
 	// Now is when it begins to be valid (less Backdating): zero means the present.
 	Now time.Time
@@ -87,7 +101,7 @@ func Issue(dir string, request IssueRequest) (certFile, keyFile string, err erro
 	if err != nil {
 		return "", "", err
 	}
-	template, err := request.template(authority)
+	template, err := request.template(authority, takenEnds(dir))
 	if err != nil {
 		return "", "", err
 	}
@@ -129,26 +143,18 @@ func (r *IssueRequest) check() error {
 		return errors.New("pki: role: a person is viewer, operator, administrator or proxy")
 	case r.Person != "" && len(r.Hosts) > 0:
 		return errors.New("pki: hosts: a person has none")
-	case r.Validity != 0 && r.Validity < MinValidity:
-		return fmt.Errorf("pki: validity: %s is below %s", r.Validity, MinValidity)
 	}
-	return nil
+	return checkValidity(r.Validity)
 }
 
-func (r *IssueRequest) template(authority *x509.Certificate) (*x509.Certificate, error) {
-	now, validity := r.Now, r.Validity
+func (r *IssueRequest) template(authority *x509.Certificate, taken []time.Time) (*x509.Certificate, error) {
+	now := r.Now
 	if now.IsZero() {
 		now = time.Now()
 	}
-	if validity == 0 {
-		validity = DefaultValidity
-	}
-	end := now.Add(validity)
-	if end.After(authority.NotAfter) {
-		end = authority.NotAfter
-	}
-	if !now.Before(authority.NotAfter) {
-		return nil, fmt.Errorf("pki: the authority expired on %s", authority.NotAfter.Format(time.DateOnly))
+	end, err := spreadEnd(now, r.Validity, authority, taken)
+	if err != nil {
+		return nil, err
 	}
 	identity := Identity{Site: authority.URIs[0].Host, Name: r.Person, Role: r.Role}
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -206,18 +212,16 @@ func openAuthority(dir string) (*x509.Certificate, crypto.Signer, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	authority := certificates[0]
-	if !authority.IsCA || len(authority.URIs) != 1 || !validSite(authority.URIs[0].Host) {
-		return nil, nil, fmt.Errorf("pki: %s is not the authority of a site", filepath.Join(dir, AuthorityFile))
+	for _, authority := range certificates {
+		if !authority.IsCA || len(authority.URIs) != 1 || !validSite(authority.URIs[0].Host) {
+			return nil, nil, fmt.Errorf("pki: %s is not the authority of a site", filepath.Join(dir, AuthorityFile))
+		}
 	}
-	key, err := readKey(filepath.Join(dir, authorityKeyFile))
+	by, err := openIssuer(dir, false)
 	if err != nil {
 		return nil, nil, err
 	}
-	if public, ok := authority.PublicKey.(*ecdsa.PublicKey); !ok || !public.Equal(key.Public()) {
-		return nil, nil, fmt.Errorf("pki: the key in %s is not the authority's", dir)
-	}
-	return authority, key, nil
+	return by.certificate, by.key, nil
 }
 
 // Listed is one certificate of an authority's directory.
@@ -237,6 +241,8 @@ type Listed struct {
 	// Serial is its serial number in hex.
 	Serial              string
 	NotBefore, NotAfter time.Time
+
+	certificate *x509.Certificate
 }
 
 // List returns the certificates in an authority's directory: the authority, then members, then people, each by name, and then
@@ -246,7 +252,32 @@ func List(dir string) ([]Listed, error) {
 	if err != nil {
 		return nil, err
 	}
-	site := authority.URIs[0].Host
+	files, err := issuedFiles(dir)
+	if err != nil {
+		return nil, err
+	}
+	listed := make([]Listed, 0, len(files))
+	for _, file := range files {
+		certificates, err := readCertificates(file)
+		if err != nil {
+			return nil, err
+		}
+		if !certificates[0].IsCA {
+			certificates = certificates[:1]
+		}
+		for _, c := range certificates { // Two while one authority replaces another.
+			item, err := describe(file, authority.URIs[0].Host, c)
+			if err != nil {
+				return nil, err
+			}
+			listed = append(listed, item)
+		}
+	}
+	return listed, nil
+}
+
+// issuedFiles returns the files of certificates in a directory, in the order of List.
+func issuedFiles(dir string) ([]string, error) {
 	files := []string{filepath.Join(dir, AuthorityFile)}
 	for _, sub := range []string{membersDir, peopleDir, adaptersDir, applicationsDir} {
 		if file := filepath.Join(dir, ApplicationAuthorityFile); sub == applicationsDir && exists(file) {
@@ -266,15 +297,7 @@ func List(dir string) ([]Listed, error) {
 			files = append(files, filepath.Join(dir, sub, entry.Name()))
 		}
 	}
-	listed := make([]Listed, 0, len(files))
-	for _, file := range files {
-		item, err := listedFrom(file, site)
-		if err != nil {
-			return nil, err
-		}
-		listed = append(listed, item)
-	}
-	return listed, nil
+	return files, nil
 }
 
 func exists(file string) bool {
@@ -282,15 +305,10 @@ func exists(file string) bool {
 	return err == nil
 }
 
-func listedFrom(file, site string) (Listed, error) {
-	certificates, err := readCertificates(file)
-	if err != nil {
-		return Listed{}, err
-	}
-	leaf := certificates[0]
+func describe(file, site string, leaf *x509.Certificate) (_ Listed, err error) {
 	item := Listed{
 		File: file, Identity: Identity{Site: site}, Authority: leaf.IsCA, Hosts: append([]string(nil), leaf.DNSNames...),
-		Serial: leaf.SerialNumber.Text(16), NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter,
+		Serial: leaf.SerialNumber.Text(16), NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter, certificate: leaf,
 	}
 	for _, ip := range leaf.IPAddresses {
 		item.Hosts = append(item.Hosts, ip.String())

@@ -29,6 +29,7 @@ type material struct {
 	certificate tls.Certificate
 	identity    Identity
 	roots       *x509.CertPool
+	authorities []*x509.Certificate // the intermediates, then the roots
 }
 
 // Load reads a certificate (with intermediates after it, if any), its key and the certificates of the authority. It
@@ -110,7 +111,7 @@ func (c *Credentials) read() (*material, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &material{roots: x509.NewCertPool()}
+	m := &material{roots: x509.NewCertPool(), authorities: slices.Concat(certificates[1:], authorities)}
 	for _, authority := range authorities {
 		m.roots.AddCert(authority)
 	}

@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"quorate/owner"
 )
 
 const (
@@ -39,12 +41,45 @@ func encodeCertificate(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
 }
 
-func writeKey(file string, key crypto.Signer) error {
+func encodeKey(key crypto.Signer) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return fmt.Errorf("pki: encode the key: %w", err)
+		return nil, fmt.Errorf("pki: encode the key: %w", err)
 	}
-	return writeNew(file, keyMode, pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}))
+	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), nil
+}
+
+func writeKey(file string, key crypto.Signer) error {
+	content, err := encodeKey(key)
+	if err != nil {
+		return err
+	}
+	return writeNew(file, keyMode, content)
+}
+
+// replaceFile gives a file, or the one that it links to, another content in one step.
+func replaceFile(file string, content []byte) error {
+	target, err := filepath.EvalSymlinks(file)
+	if err != nil {
+		return fmt.Errorf("pki: %w", err)
+	}
+	return writeLike(target, target, content)
+}
+
+// writeLike makes or replaces a file in one step, with the owner and mode of another.
+func writeLike(file, like string, content []byte) error {
+	temporary, err := os.CreateTemp(filepath.Dir(file), ".new-*")
+	if err != nil {
+		return fmt.Errorf("pki: %w", err)
+	}
+	_, err = temporary.Write(content)
+	if err = errors.Join(err, owner.Keep(temporary, like), temporary.Sync(), temporary.Close()); err == nil {
+		err = os.Rename(temporary.Name(), file)
+	}
+	if err != nil {
+		return fmt.Errorf("pki: write %s: %w", file, errors.Join(err, os.Remove(temporary.Name())))
+	}
+	return syncDir(filepath.Dir(file))
 }
 
 // writeNew makes a file whole or not at all, and never replaces one: the content is synced under another name, which is

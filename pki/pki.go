@@ -32,7 +32,7 @@ const (
 	// DefaultValidity is how long an issued certificate lasts unless it is told otherwise.
 	DefaultValidity = 365 * 24 * time.Hour
 	// MinValidity is the least that can be asked for.
-	MinValidity = time.Minute
+	MinValidity = 5 * time.Second
 	// ApplicationValidity is how long an OPC UA application instance certificate lasts. Clients pin it by hand, so it is
 	// long.
 	ApplicationValidity = 10 * 365 * 24 * time.Hour

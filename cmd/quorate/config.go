@@ -54,6 +54,9 @@ The file may be named as for serve too, by --config.`,
 		if _, err := s.LoadCredentials(); err != nil {
 			return err
 		}
+		for _, exposed := range s.ExposedSecrets() {
+			o.warn(exposed)
+		}
 		effective := s.Effective()
 		answer := map[string]any{"file": file, "member": s.Member, "settings": effective, "valid": true}
 		return o.showPlain(answer, func(p *printer) {

@@ -11,12 +11,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"quorate/client"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
@@ -57,15 +57,21 @@ type connection struct {
 	timeout time.Duration
 	// pause is the wait after the first round over all endpoints.
 	pause time.Duration
+	// own are the caller's certificates, nil without TLS.
+	own *pki.Credentials
 }
 
 // connect prepares the connections; none is opened before the first call.
 func (o *options) connect(more ...grpc.DialOption) (*connection, error) {
-	transport, err := o.transportCredentials()
+	own, err := o.credentials()
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{endpoints: o.endpoints, timeout: o.timeout, pause: firstPause}
+	transport := insecure.NewCredentials()
+	if own != nil {
+		transport = client.FreshTLS(own.ClientTLS)
+	}
+	c := &connection{endpoints: o.endpoints, timeout: o.timeout, pause: firstPause, own: own}
 	for _, endpoint := range o.endpoints {
 		// A proxy from the environment is not used: members are in the plant's own network.
 		member, err := grpc.NewClient("passthrough:///"+endpoint, append([]grpc.DialOption{
@@ -84,11 +90,11 @@ func (o *options) connect(more ...grpc.DialOption) (*connection, error) {
 	return c, nil
 }
 
-// transportCredentials returns mutual TLS where certificates are given, and plain text, which only dev accepts, where
-// none is.
-func (o *options) transportCredentials() (credentials.TransportCredentials, error) {
+// credentials loads the caller's certificates. It returns nil where none is given: that is plain
+// text, which only dev accepts.
+func (o *options) credentials() (*pki.Credentials, error) {
 	if o.caFile == "" && o.certFile == "" && o.keyFile == "" {
-		return insecure.NewCredentials(), nil
+		return nil, nil
 	}
 	for _, f := range []struct{ flag, value string }{{"cacert", o.caFile}, {"cert", o.certFile}, {"key", o.keyFile}} {
 		if f.value == "" {
@@ -99,7 +105,7 @@ func (o *options) transportCredentials() (credentials.TransportCredentials, erro
 	if err != nil {
 		return nil, fmt.Errorf("load the certificates: %w", err)
 	}
-	return credentials.NewTLS(loaded.ClientTLS()), nil
+	return loaded, nil
 }
 
 // Close ends all connections.

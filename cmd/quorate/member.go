@@ -52,12 +52,16 @@ func printMembers(p *printer, members []*quoratev1.Member) {
 			p.line("%s: %s", m.GetId(), singleLine(strings.Join(m.GetReasons(), "; ")))
 		}
 	}
-	printWaiting(p, members)
+	printTroubles(p, members)
 }
 
-// printWaiting prints what members wait for.
-func printWaiting(p *printer, members []*quoratev1.Member) {
+// printTroubles prints why members are refused, what they wait for, and which certificates end soon.
+func printTroubles(p *printer, members []*quoratev1.Member) {
 	for _, m := range members {
+		if m.GetRefused() != "" && m.GetRefused() != m.GetWaitsFor() {
+			p.line("%s: refused: %s", m.GetId(), singleLine(m.GetRefused()))
+		}
+		printEnding(p, m.GetId(), m.GetCertificates())
 		if m.GetWaitsFor() != "" {
 			p.line("%s: %s", m.GetId(), singleLine(strings.TrimPrefix(m.GetWaitsFor(), m.GetId()+" ")))
 		}
@@ -79,6 +83,8 @@ func memberState(m *quoratev1.Member) cell {
 	switch {
 	case m.GetDiverged():
 		return cell{text: "diverged", colour: bad}
+	case m.GetRefused() != "":
+		return cell{text: "refused", colour: bad}
 	case !m.GetReachable():
 		return cell{text: "unreachable", colour: bad}
 	case m.GetDataState() > quoratev1.DataState_DATA_STATE_COMPLETE:

@@ -24,7 +24,8 @@ func newPKI(o *options) *cobra.Command {
 	}
 	dir := cmd.PersistentFlags().String("dir", defaultAuthorityDir, "`DIR` of the authority")
 	must(cmd.MarkPersistentFlagDirname("dir"))
-	cmd.AddCommand(newPKIInit(o, dir), newPKIIssue(o, dir), newPKIList(o, dir), newPKITrust(o), newPKIReject(o), newPKIUser(o), newPKIImport(o))
+	cmd.AddCommand(newPKIInit(o, dir), newPKIIssue(o, dir), newPKIRenew(o, dir), newPKIAuthority(o, dir), newPKIList(o, dir))
+	cmd.AddCommand(newPKITrust(o), newPKIReject(o), newPKIUser(o), newPKIImport(o))
 	return cmd
 }
 
@@ -32,7 +33,7 @@ func newPKIInit(o *options, dir *string) *cobra.Command {
 	var site string
 	cmd := &cobra.Command{
 		Use:     "init --site SITE",
-		Short:   "Make the authority of a site; one that is there is left alone",
+		Short:   "Make the development authority of a site; one that is there is left alone",
 		Example: `  quorate pki init --dir pki --site plant.example`,
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -45,6 +46,7 @@ func newPKIInit(o *options, dir *string) *cobra.Command {
 			file := filepath.Join(*dir, pki.AuthorityFile)
 			return o.showPlain(map[string]string{"site": site, "caFile": file}, func(p *printer) {
 				p.line("authority of %s: %s", site, file)
+				p.line("This is a development authority: its key lies unencrypted in %s. For production see docs/certificates.md.", *dir)
 			})
 		},
 	}
@@ -73,7 +75,7 @@ func newPKIIssue(o *options, dir *string) *cobra.Command {
 	flags.StringVar(&request.Person, "person", "", "`NAME` of a person")
 	flags.StringVar(&request.Adapter, "adapter", "", "`NAME` of an adapter, which may change its own devices only")
 	flags.StringVar(&role, "role", "", "what the person may do: viewer, operator or administrator; proxy for a program that only keeps a write gate")
-	flags.DurationVar(&request.Validity, "validity", pki.DefaultValidity, "how long it lasts")
+	flags.DurationVar(&request.Validity, "validity", pki.DefaultValidity, "how long it lasts, at most")
 	must(cmd.RegisterFlagCompletionFunc("role",
 		cobra.FixedCompletions([]string{"viewer", "operator", "administrator", "proxy"}, cobra.ShellCompDirectiveNoFileComp)))
 	cmd.RunE = func(*cobra.Command, []string) error {

@@ -15,6 +15,7 @@ import (
 	"quorate/member"
 	"quorate/opcua/login"
 	"quorate/opcua/server"
+	"quorate/owner"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -171,13 +172,20 @@ func setAside(dir string, files []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	theirs, err := owner.Of(dir)
+	if err == nil {
+		err = theirs.Give(aside)
+	}
+	if err != nil {
+		return "", err
+	}
 	for _, file := range files {
 		below, err := filepath.Rel(dir, file)
 		if err != nil {
 			return "", err
 		}
 		to := filepath.Join(aside, below)
-		if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		if err := owner.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 			return "", err
 		}
 		if err := os.Rename(file, to); err != nil {

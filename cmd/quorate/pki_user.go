@@ -69,7 +69,7 @@ func newPKIUserAdd(o *options, f *folderFlags) *cobra.Command {
 		Short: "Add a user, or change a password or a role",
 		Long: `Add lets somebody log in over OPC UA, by a password or by a certificate (RSA, DER or PEM), which is trusted with it. The
 password is the first line of a file, or of standard input; only a hash of it is kept. Running members take it at once.
-With --data-dir, run this as the user that the member runs as.`,
+With --data-dir, run this as the user that the member runs as, or as root.`,
 		Example: `  quorate pki user add ada --group --role operator --password-file -
   quorate pki user add ada --data-dir /var/lib/quorate --role operator --password-file -
   quorate pki user add press-4 --data-dir /var/lib/quorate --role viewer --certificate press-4.der`,

@@ -46,9 +46,12 @@ redundant set clients should use, and each member advertises it as ServiceLevel.
 Start with "quorate dev": three members on loopback, with a demo topology.
 
 Exit codes: 0 done, 1 local error, 2 refused or failed remotely, 3 precondition failed or no leader.`,
-		SilenceErrors:     true,
-		SilenceUsage:      true,
-		PersistentPreRunE: func(*cobra.Command, []string) error { return o.complete() },
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			defer o.warnOfSecrets(cmd)
+			return o.complete()
+		},
 	}
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	flags := root.PersistentFlags()

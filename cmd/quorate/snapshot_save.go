@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorate/fsm"
+	"quorate/owner"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
 )
@@ -93,6 +94,11 @@ func (o *options) saveSnapshot(ctx context.Context, name string, write func(*os.
 			_ = os.Remove(file.Name()) // If it stays, its name says what it is.
 		}
 	}()
+	if former, err := os.Stat(name); err == nil && former.Mode()&0o007 == 0 { // It has hashes of passwords: never for everyone.
+		if err := owner.Keep(file, name); err != nil {
+			return nil, fmt.Errorf("FILE: %w", err)
+		}
+	}
 	if err := errors.Join(write(file), file.Sync(), file.Close()); err != nil {
 		return nil, err
 	}

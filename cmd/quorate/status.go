@@ -64,6 +64,8 @@ type overview struct {
 	// adapters is nil where the member is too old to know of any.
 	adapters *quoratev1.ListAdaptersResponse
 	origins  originOverview
+	// own are the certificates of the caller.
+	own []*quoratev1.MemberCertificate
 }
 
 // lookAround asks for everything. What it asks for after the first answer is of the same moment or a later one.
@@ -71,6 +73,7 @@ func lookAround(ctx context.Context, group *connection, read *quoratev1.ReadOpti
 	if s.GetOverviewResponse, err = quoratev1.NewOverviewServiceClient(group).GetOverview(ctx, &quoratev1.GetOverviewRequest{Read: read}); err != nil {
 		return s, err
 	}
+	s.own = callerCertificates(group.own, time.Now())
 	// This need not be confirmed by a majority once more.
 	read = &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_LOCAL, MinRevision: s.GetHeader().GetRevision()}
 	if s.partitions, err = lookAtPartitions(ctx, group, read); err != nil {
@@ -110,6 +113,16 @@ func (s overview) MarshalJSON() ([]byte, error) {
 		}
 		document[name] = raw
 	}
+	own := make([]json.RawMessage, len(s.own))
+	var err error
+	for i, c := range s.own {
+		if own[i], err = (protojson.MarshalOptions{EmitDefaultValues: true}).Marshal(c); err != nil {
+			return nil, err
+		}
+	}
+	if document["ownCertificates"], err = json.Marshal(own); err != nil {
+		return nil, err
+	}
 	return json.Marshal(document)
 }
 
@@ -139,7 +152,7 @@ func (s overview) printGroup(p *printer) {
 		if m.GetLeader() {
 			leader = m.GetId()
 		}
-		if m.GetReachable() {
+		if takesPart(m) {
 			up++
 		}
 		rows = append(rows, text(m.GetId(), memberRaft(m), memberState(m), whenReachable(m, m.GetTerm()), whenReachable(m, m.GetAppliedRevision()),
@@ -148,11 +161,15 @@ func (s overview) printGroup(p *printer) {
 	p.line("generation %d, revision %d, leader %s, %d of %d members reachable", s.GetGeneration().GetNumber(),
 		s.GetHeader().GetRevision(), leader, up, len(s.GetMembers()))
 	p.table([]string{"MEMBER", "RAFT", "STATE", "TERM", "REVISION", "CONTACT", "VERSION", "COMMANDS"}, rows)
-	printWaiting(p, s.GetMembers())
+	printTroubles(p, s.GetMembers())
+	printEnding(p, "you", s.own)
 }
 
+// takesPart says that a member answers and is not refused.
+func takesPart(m *quoratev1.Member) bool { return m.GetReachable() && m.GetRefused() == "" }
+
 func whenReachable(m *quoratev1.Member, value any) string {
-	if !m.GetReachable() {
+	if !takesPart(m) {
 		return ""
 	}
 	return fmt.Sprint(value)

@@ -21,7 +21,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -29,6 +28,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/appcert"
+	"quorate/owner"
 )
 
 // The limits of a store.
@@ -139,7 +139,7 @@ func Open(dir string, o Options) (*Store, error) {
 		o.Now = time.Now
 	}
 	for _, folder := range []string{trustedCerts, trustedCRLs, issuersCerts, issuersCRLs, rejectedCerts, ownDir} {
-		if err := os.MkdirAll(filepath.Join(dir, folder), 0o755); err != nil {
+		if err := owner.MkdirAll(filepath.Join(dir, folder), 0o755); err != nil {
 			return nil, fmt.Errorf("certstore: %w", err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/opcua/appcert"
+	"quorate/owner"
 )
 
 // State is in which list a certificate is.
@@ -240,7 +241,7 @@ func write(file string, content []byte) (err error) {
 	}
 	_, writeErr := temporary.Write(content)
 	// Certificates are public, and whoever trusts one may be another user of this machine than the server.
-	if err := errors.Join(writeErr, temporary.Chmod(0o644), temporary.Close()); err != nil {
+	if err := errors.Join(writeErr, temporary.Chmod(0o644), owner.Keep(temporary, file), temporary.Close()); err != nil {
 		return errors.Join(err, os.Remove(temporary.Name()))
 	}
 	if err := os.Rename(temporary.Name(), file); err != nil {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"quorate/owner"
 )
 
 // certificatePrefix begins the last field of who logs in by certificate.
@@ -215,10 +217,11 @@ func rewrite(file string, roles []string, change func(lines []string) ([]string,
 	return replace(file, content)
 }
 
-// replace writes a file that only its owner may read, under another name first.
+// replace writes a file under another name first. It keeps its owner and mode; a new one is for its
+// owner alone.
 func replace(file string, content []byte) error {
 	dir := filepath.Dir(file)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := owner.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("login: %w", err)
 	}
 	temporary, err := os.CreateTemp(dir, ".new-*") // Readable by its owner alone.
@@ -226,7 +229,7 @@ func replace(file string, content []byte) error {
 		return fmt.Errorf("login: %w", err)
 	}
 	_, copyErr := io.Copy(temporary, bytes.NewReader(content))
-	err = errors.Join(copyErr, temporary.Sync(), temporary.Close())
+	err = errors.Join(copyErr, owner.Keep(temporary, file), temporary.Sync(), temporary.Close())
 	if err == nil {
 		err = os.Rename(temporary.Name(), file)
 	}
