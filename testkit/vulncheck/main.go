@@ -65,7 +65,7 @@ func judge(report io.Reader, exceptions string, ci bool, out io.Writer) error {
 	var failures []error
 	for _, k := range sorted(found) {
 		if reason, ok := excepted[k]; ok {
-			fmt.Fprintf(out, "%s in %s is excepted: %s\n", k.id, k.module, reason)
+			_, _ = fmt.Fprintf(out, "%s in %s is excepted: %s\n", k.id, k.module, reason) // The verdict does not depend on it.
 		} else {
 			failures = append(failures, fmt.Errorf("%s is reachable: %s", k.id, found[k]))
 		}
