@@ -181,9 +181,21 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	p.undo = append(p.undo, func() error { return m.rpc.Shutdown(context.Background()) })
+	if err := p.openEndpoint(m, application); err != nil {
+		return nil, err
+	}
+	if err := m.measureMirror(); err != nil {
+		return nil, err
+	}
+	return m, p.openAddress(m)
+}
+
+// openEndpoint makes the OPC UA endpoint.
+func (p *parts) openEndpoint(m *Member, application *application) (err error) {
+	s := p.settings
 	channelLimits, limits := s.OPCUA.Limits.runtime()
 	m.opcua, err = endpoint.New(endpoint.Config{
-		Member: s.Member, ApplicationURI: s.OPCUA.ApplicationURI, Group: endpoint.GroupOf(m.node.Node), Redundancy: manager,
+		Member: s.Member, ApplicationURI: s.OPCUA.ApplicationURI, Group: endpoint.GroupOf(m.node.Node), Redundancy: m.manager.Load(),
 		Certificate: application.certificate, AllowNone: s.OPCUA.AllowNone, AllowAnonymous: s.OPCUA.AllowAnonymous,
 		Revocations:  application.revoked,
 		Applications: application.trusted, Users: application.users, UserCertificates: application.userCertificates, Mirror: m.mirror.Mirror(),
@@ -192,13 +204,10 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Metrics: m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	p.undo = append(p.undo, func() error { return m.opcua.Shutdown(context.Background()) })
-	if err := m.measureMirror(); err != nil {
-		return nil, err
-	}
-	return m, p.openAddress(m)
+	return nil
 }
 
 // registerPeerServices makes what answers other members. That must be before the node opens the port.
