@@ -37,6 +37,8 @@ const (
 type order struct {
 	Attack   string
 	Endpoint string
+	// GRPC and HTTP are the addresses of the same member's other ports.
+	GRPC, HTTP string
 	// Server is the certificate of the server; Trusted and Stranger are applications that it trusts and doesn't.
 	Server            []byte
 	Trusted, Stranger *client.Identity

@@ -10,6 +10,7 @@ import (
 
 	"quorate/bench/client"
 	"quorate/opcua/wire"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // attack is one way to harm a server. Its workers do their work again and again, whatever comes of it, until the end.
@@ -29,7 +30,7 @@ const (
 )
 
 // attacks are those known to bring OPC UA servers down, and those that cost a server most. First
-// come those that need no session.
+// come those that need no session, last those on the gRPC and the HTTP port.
 var attacks = []attack{
 	{name: "idle_connections", short: true, workers: crowd, work: idle},
 	{name: "connect_and_reset", short: true, workers: few, work: reset},
@@ -67,6 +68,16 @@ var attacks = []attack{
 	{name: "browse_from_many", workers: many, work: inSession(flood(browse(100)))},
 	{name: "browse_paths", workers: few, work: inSession(flood(browsePaths))},
 	{name: "method_calls", workers: few, work: inSession(methodCalls)},
+
+	{name: apiPrefix + "unfinished_calls", short: true, workers: hundreds, work: unfinished(quoratev1.TopologyService_GetTopology_FullMethodName, grpcType)},
+	{name: apiPrefix + "unfinished_streams", workers: hundreds, work: unfinished(quoratev1.GateService_StreamGates_FullMethodName, grpcType)},
+	{name: apiPrefix + "unfinished_rest", short: true, workers: hundreds, work: unfinished("/v1/topology:plan", "application/json")},
+	{name: apiPrefix + "unfinished_forms", workers: hundreds, work: unfinished("/ui/", formType)},
+	{name: apiPrefix + "many_incomplete", short: true, workers: 10, work: manyIncomplete},
+	{name: apiPrefix + "silent_grpc", short: true, workers: throng, work: holding(grpcPort, "")},
+	{name: apiPrefix + "silent_http", workers: throng, work: holding(httpPort, "")},
+	{name: apiPrefix + "idle_grpc", workers: throng, work: holding(grpcPort, grpcGreeting)},
+	{name: apiPrefix + "idle_http", short: true, workers: throng, work: holding(httpPort, httpGreeting)},
 }
 
 // idle holds a connection, which the server gives to somebody else when it needs the place.

@@ -39,6 +39,11 @@ func (o *outcome) slowed() (list []string) {
 	atMost("reads have a p99 of", o.during.reads.at(99), readBound, max(o.control.reads.at(99), o.during.reference.at(99)))
 	atMost("a new client without security waits", o.during.plain.most(), newcomerBound, o.control.plain.most())
 	atMost("a new client with security waits", o.during.secure.most(), newcomerBound, o.control.secure.most())
+	if during, control := o.during.api, o.control.api; during != nil {
+		atMost("gRPC calls have a p99 of", during.calls.at(99), readBound, max(control.calls.at(99), o.during.reference.at(99)))
+		atMost("HTTP probes have a p99 of", during.probes.at(99), readBound, max(control.probes.at(99), o.during.reference.at(99)))
+		atMost("a new caller of gRPC and HTTP waits", during.visitors.most(), newcomerBound, control.visitors.most())
+	}
 	// A pause between heartbeats is longer by as much as the machine leaves everybody standing.
 	atMost("heartbeats pause for", o.during.beats.most, missedAfter, max(o.control.beats.most, o.during.reference.most()))
 	return list
@@ -47,10 +52,15 @@ func (o *outcome) slowed() (list []string) {
 // harmed returns the other bounds that did not hold: new clients, the leader, memory and files.
 func (o *outcome) harmed() (list []string) {
 	add := func(format string, args ...any) { list = append(list, o.finding(format, args...)) }
-	for _, n := range []struct {
+	type arrivals struct {
 		kind   string
 		during newcomers
-	}{{"without security", o.during.plain}, {"with security", o.during.secure}} {
+	}
+	all := []arrivals{{"without security", o.during.plain}, {"with security", o.during.secure}}
+	if o.during.api != nil {
+		all = append(all, arrivals{"of gRPC and HTTP", o.during.api.visitors})
+	}
+	for _, n := range all {
 		if n.during.failures > 0 {
 			add("%d new clients %s were not let in: %v", n.during.failures, n.kind, n.during.last)
 		}
@@ -106,6 +116,13 @@ func (o *outcome) print() {
 	ms("secure_connect_p50", o.during.secure.at(50))
 	ms("secure_connect_max", o.during.secure.most())
 	ms("control_secure_connect_max", o.control.secure.most())
+	if during, control := o.during.api, o.control.api; during != nil {
+		ms("call_p99", during.calls.at(99))
+		ms("control_call_p99", control.calls.at(99))
+		ms("probe_p99", during.probes.at(99))
+		ms("control_probe_p99", control.probes.at(99))
+		ms("caller_connect_max", during.visitors.most())
+	}
 	ms("reference_max", o.during.reference.most())
 	ms("heartbeat_pause_max", o.during.beats.most)
 	ms("control_heartbeat_pause_max", o.control.beats.most)

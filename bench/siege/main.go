@@ -1,10 +1,11 @@
-// Command siege attacks the OPC UA servers of a real group in every way of attacks.go, one after
-// the other, and measures what others feel of it: another client's reads, clients that come new,
+// Command siege attacks the OPC UA, gRPC and HTTP ports of a group that it starts, in every way of
+// attacks.go, one after the other, and measures what others feel of it:
+// another client's reads, clients that come new,
 // the group's heartbeats, and the member itself. It prints lines
 //
 //	RESULT name value unit
 //
-// and fails if a bound is broken (bounds.go). Attacks are in attacks.go and secure.go.
+// and fails if a bound is broken (bounds.go). Attacks are in attacks*.go and secure.go.
 //
 // Attacker, victims and group share a machine, so the attacker is a process of its own with a low priority, and each attack is
 // followed by a control run, in which the attacker takes the same processor time and attacks nobody: what is worse

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"quorate/bench/client"
@@ -44,6 +45,7 @@ type victim struct {
 	process     process.ID
 	certificate []byte
 	reader      *reader
+	callers     *callers
 }
 
 // newSiege starts a group whose members trust one application.
@@ -92,6 +94,9 @@ func (s *siege) surround(ctx context.Context) (err error) {
 		if v.reader, err = newReader(ctx, m.OPCUA); err != nil {
 			return err
 		}
+		if v.callers, err = newCallers(m); err != nil {
+			return err
+		}
 		s.victims = append(s.victims, v)
 	}
 	return nil
@@ -117,7 +122,7 @@ func (s *siege) victim(ctx context.Context, role string) (*victim, error) {
 func (s *siege) end() error {
 	var errs []error
 	for _, v := range s.victims {
-		errs = append(errs, v.reader.c.closeSession())
+		errs = append(errs, v.reader.c.closeSession(), v.callers.close())
 	}
 	if s.watch != nil {
 		errs = append(errs, s.watch.close())
@@ -150,10 +155,17 @@ func (s *siege) attackOnce(ctx context.Context, name, role string, d, control ti
 		return o, err
 	}
 	o.attack, o.role, o.leading = name, role, s.leading
+	api := strings.HasPrefix(name, apiPrefix)
+	if api {
+		// The callers have their connections before the attack.
+		if err := errors.Join(v.callers.call(ctx), v.callers.probe(ctx)); err != nil {
+			return o, err
+		}
+	}
 	if o.before, err = useOf(v.process); err != nil {
 		return o, err
 	}
-	p, err := startAttacker(order{Attack: name, Endpoint: v.OPCUA, Server: v.certificate, Trusted: s.trusted, Stranger: s.stranger})
+	p, err := startAttacker(order{Attack: name, Endpoint: v.OPCUA, GRPC: v.GRPC, HTTP: v.HTTP, Server: v.certificate, Trusted: s.trusted, Stranger: s.stranger})
 	if err != nil {
 		return o, err
 	}
@@ -163,7 +175,7 @@ func (s *siege) attackOnce(ctx context.Context, name, role string, d, control ti
 	watching, stop := context.WithCancel(ctx)
 	most := make(chan use)
 	go func() { most <- peak(watching, v.process) }()
-	o.during, err = s.observe(ctx, v, d)
+	o.during, err = s.observe(ctx, v, d, api)
 	stop()
 	o.most = <-most
 	now, nowErr := v.process.CPU()
@@ -182,7 +194,7 @@ func (s *siege) attackOnce(ctx context.Context, name, role string, d, control ti
 	if p, err = startAttacker(order{Attack: controlName, Burn: o.attackerCores}); err != nil {
 		return o, err
 	}
-	o.control, err = s.observe(ctx, v, control)
+	o.control, err = s.observe(ctx, v, control, api)
 	_, _, stopErr = p.stop()
 	return o, errors.Join(err, stopErr)
 }

@@ -80,7 +80,10 @@ func TestBounds(t *testing.T) {
 			reads: steady(time.Millisecond), reference: steady(time.Millisecond), beats: beats{most: beatEvery},
 			plain: newcomers{latencies: steady(time.Millisecond)}, secure: newcomers{latencies: steady(time.Millisecond)},
 		}
-		return outcome{during: o, control: o}
+		api := observedAPI{calls: o.reads, probes: o.reads, visitors: o.plain}
+		during, control := o, o
+		during.api, control.api = new(api), new(api)
+		return outcome{during: during, control: control}
 	}
 	for name, tt := range map[string]struct {
 		change func(*outcome)
@@ -93,6 +96,10 @@ func TestBounds(t *testing.T) {
 		"nobody new":               {func(o *outcome) { o.during.plain.all = nil }, 1},
 		"a newcomer refused":       {func(o *outcome) { o.during.secure.failures = 1 }, 1},
 		"newcomers wait":           {func(o *outcome) { o.during.secure.latencies = steady(newcomerBound + 1) }, 1},
+		"slow calls":               {func(o *outcome) { o.during.api.calls = steady(readBound + 1) }, 1},
+		"slow probes":              {func(o *outcome) { o.during.api.probes = steady(readBound + 1) }, 1},
+		"a caller refused":         {func(o *outcome) { o.during.api.visitors.failures = 1 }, 1},
+		"callers wait":             {func(o *outcome) { o.during.api.visitors.latencies = steady(newcomerBound + 1) }, 1},
 		"no heartbeat":             {func(o *outcome) { o.during.beats.most = missedAfter + 1 }, 1},
 		"an election":              {func(o *outcome) { o.during.beats.after.term = 2 }, 1},
 		"memory":                   {func(o *outcome) { o.most.rss = memoryBound + 1 }, 1},

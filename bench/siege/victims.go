@@ -224,19 +224,23 @@ type observed struct {
 	reference     latencies
 	plain, secure newcomers
 	beats         beats
+	api           *observedAPI // nil unless the gRPC or the HTTP port is attacked
 }
 
-// observe looks at a member's endpoint and at the group for a while.
-func (s *siege) observe(ctx context.Context, v *victim, d time.Duration) (o observed, err error) {
+// observe looks at a member's endpoint and at the group for a while, and with api at its other ports too.
+func (s *siege) observe(ctx context.Context, v *victim, d time.Duration, api bool) (o observed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	var all sync.WaitGroup
-	var readErr, referenceErr, beatErr error
+	var readErr, referenceErr, beatErr, apiErr error
+	if api {
+		all.Go(func() { o.api, apiErr = v.callers.observe(ctx) })
+	}
 	all.Go(func() { o.reads, readErr = steadily(ctx, v.reader.read) })
 	all.Go(func() { o.reference, referenceErr = steadily(ctx, s.reference.read) })
 	all.Go(func() { o.plain.run(ctx, plainVisit(v.OPCUA)) })
 	all.Go(func() { o.secure.run(ctx, secureVisit(v.OPCUA, s.trusted, v.certificate)) })
 	all.Go(func() { o.beats, beatErr = s.watch.run(ctx, s.leading.member) })
 	all.Wait()
-	return o, errors.Join(readErr, referenceErr, beatErr)
+	return o, errors.Join(readErr, referenceErr, beatErr, apiErr)
 }
