@@ -14,8 +14,8 @@ import (
 
 const (
 	frameHeaderBytes = 9
-	// maxFrameBytes is the largest frame that gRPC takes: it ends a connection with a longer one.
-	maxFrameBytes = 16 << 10
+	// readBufferBytes is small because each connection has one. Longer frames are read past it.
+	readBufferBytes = 4 << 10
 	// prefixBytes stand before each message of gRPC: a flag and the length.
 	prefixBytes = 5
 	// pieceCost is what gRPC needs to keep a frame or a message, beside its bytes.
@@ -63,12 +63,16 @@ type frames struct {
 	left       int    // of the frame, or of the preface
 	opened     uint32 // the stream of the last HEADERS frame
 	identified bool
+	// Of a DATA frame: its stream, the bytes that are still to come before its data and of its data,
+	// and what gRPC keeps with those, until that is counted.
+	stream               uint32
+	head, data, overhead int
 }
 
 func newFrames(conn net.Conn, place *places.Place, holder string, in *intake) *frames {
 	return &frames{
 		Conn: conn, place: place, holder: holder, intake: in, calls: map[uint32]*grpcRequest{},
-		in: bufio.NewReaderSize(conn, 2*maxFrameBytes), left: len(http2.ClientPreface),
+		in: bufio.NewReaderSize(conn, readBufferBytes), left: len(http2.ClientPreface),
 	}
 }
 
@@ -81,6 +85,12 @@ func (f *frames) Read(b []byte) (int, error) {
 	}
 	n, err := f.in.Read(b[:min(len(b), f.left)])
 	f.left -= n
+	head := min(n, f.head)
+	f.head -= head
+	if data := min(n-head, f.data); data > 0 {
+		f.data -= data
+		f.arrive(b[head : head+data])
+	}
 	return n, err
 }
 
@@ -102,33 +112,30 @@ func (f *frames) next() error {
 	switch {
 	case kind == http2.FrameHeaders:
 		f.opened = stream
-	case kind == http2.FrameData && length > 0 && length <= maxFrameBytes:
-		frame, err := f.in.Peek(frameHeaderBytes + length)
-		if err != nil {
-			return err
-		}
-		data := frame[frameHeaderBytes:]
+	case kind == http2.FrameData && length > 0:
+		f.stream, f.head, f.data = stream, frameHeaderBytes, length
 		if flags.Has(http2.FlagDataPadded) {
-			data = data[1:max(1, length-int(data[0]))]
+			if header, err = f.in.Peek(frameHeaderBytes + 1); err != nil {
+				return err
+			}
+			f.head, f.data = f.head+1, max(0, length-1-int(header[frameHeaderBytes]))
 		}
-		f.arrive(stream, data, length-len(data))
+		f.overhead = length - f.data + pieceCost
 	}
 	f.left = frameHeaderBytes + length
 	return nil
 }
 
-// arrive counts the data of a frame, and its padding, which gRPC keeps with it.
-func (f *frames) arrive(stream uint32, data []byte, padding int) {
-	if len(data) == 0 {
-		return
-	}
+// arrive counts data of the current frame.
+func (f *frames) arrive(data []byte) {
 	f.place.Touch()
 	f.intake.mu.Lock()
 	defer f.intake.mu.Unlock()
-	if r := f.calls[stream]; r != nil {
-		f.intake.grow(&r.request, len(data), r.messages.add(data, padding+pieceCost))
+	if r := f.calls[f.stream]; r != nil {
+		f.intake.grow(&r.request, len(data), r.messages.add(data, f.overhead))
 		r.settle()
 	}
+	f.overhead = 0
 }
 
 // messages finds the ends of the messages of one call, and remembers what each costs.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -20,6 +21,9 @@ const (
 	firstPiece = 1 << 10
 	lastPiece  = 32 << 10
 )
+
+// lastPieces keeps the largest pieces, so that refused bodies do not make the heap grow.
+var lastPieces = sync.Pool{New: func() any { return new([lastPiece]byte) }}
 
 type placeKey struct{}
 
@@ -110,6 +114,7 @@ type httpRequest struct {
 	request
 	control *http.ResponseController
 	pieces  net.Buffers
+	lent    []*[lastPiece]byte
 	// err is what reading ended with.
 	err error
 }
@@ -128,7 +133,7 @@ func (h *httpRequest) receive(in *intake, place *places.Place, holder string, he
 	in.grow(&h.request, 0, headers)
 	in.mu.Unlock()
 	for size := firstPiece; h.err == nil; size = min(2*size, lastPiece) {
-		piece, filled := make([]byte, size), 0
+		piece, filled := h.newPiece(size), 0
 		for cost := size; filled < size && h.err == nil; cost = 0 {
 			var n int
 			n, h.err = body.Read(piece[filled:])
@@ -151,10 +156,23 @@ func (h *httpRequest) receive(in *intake, place *places.Place, holder string, he
 	return in.handOver(&h.request)
 }
 
+func (h *httpRequest) newPiece(size int) []byte {
+	if size < lastPiece {
+		return make([]byte, size)
+	}
+	piece, _ := lastPieces.Get().(*[lastPiece]byte)
+	h.lent = append(h.lent, piece)
+	return piece[:]
+}
+
 // cut wakes the goroutine that waits for the rest of the body.
 func (h *httpRequest) cut() { _ = h.control.SetReadDeadline(time.Unix(1, 0)) }
 
 func (h *httpRequest) finish(in *intake) {
+	h.pieces = nil
+	for _, piece := range h.lent {
+		lastPieces.Put(piece)
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.close(&h.request)

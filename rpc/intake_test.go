@@ -332,7 +332,7 @@ func FuzzFrames(f *testing.F) {
 		for _, c := range r.messages.costs {
 			cost += c
 		}
-		if !strings.HasPrefix(string(sent), string(got)) || len(sent)-len(got) >= frameHeaderBytes+maxFrameBytes || cost != r.held {
+		if !strings.HasPrefix(string(sent), string(got)) || len(sent)-len(got) > frameHeaderBytes || cost != r.held {
 			t.Errorf("read %x of %x; %d are held for messages of %d", got, sent, r.held, cost)
 		}
 	})
