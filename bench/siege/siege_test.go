@@ -66,6 +66,7 @@ func TestSiege(t *testing.T) {
 			for _, b := range broken {
 				t.Error(b)
 			}
+			t.Logf("%.0f MB and %d files at most, %d rounds", o.most.rss, o.most.files, o.report.Rounds)
 			t.Logf("reads p99 %v, an idle process's at the same time %v, in the control run %v", o.during.reads.at(99),
 				o.during.reference.at(99), o.control.reads.at(99))
 		})

@@ -32,11 +32,11 @@ func (c *callers) close() error {
 	return c.grpc.Close()
 }
 
-// call checks a write gate, as a proxy does.
+// call makes a linearizable read.
 func (c *callers) call(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerLimit)
 	defer cancel()
-	_, err := quoratev1.NewGateServiceClient(c.grpc).CheckGate(ctx, &quoratev1.CheckGateRequest{Partition: clientName, Epoch: 1})
+	_, err := quoratev1.NewGateServiceClient(c.grpc).ListInstances(ctx, &quoratev1.ListInstancesRequest{})
 	return err
 }
 
