@@ -73,11 +73,11 @@ var attacks = []attack{
 	{name: apiPrefix + "unfinished_streams", workers: hundreds, work: unfinished(quoratev1.GateService_StreamGates_FullMethodName, grpcType)},
 	{name: apiPrefix + "unfinished_rest", short: true, workers: hundreds, work: unfinished("/v1/topology:plan", "application/json")},
 	{name: apiPrefix + "unfinished_forms", workers: hundreds, work: unfinished("/ui/", formType)},
-	{name: apiPrefix + "many_incomplete", short: true, workers: 10, work: manyIncomplete},
-	{name: apiPrefix + "silent_grpc", short: true, workers: throng, work: holding(grpcPort, "")},
+	{name: apiPrefix + "many_incomplete", workers: 10, work: manyIncomplete},
+	{name: apiPrefix + "silent_grpc", workers: throng, work: holding(grpcPort, "")},
 	{name: apiPrefix + "silent_http", workers: throng, work: holding(httpPort, "")},
 	{name: apiPrefix + "idle_grpc", workers: throng, work: holding(grpcPort, grpcGreeting)},
-	{name: apiPrefix + "idle_http", short: true, workers: throng, work: holding(httpPort, httpGreeting)},
+	{name: apiPrefix + "idle_http", workers: throng, work: holding(httpPort, httpGreeting)},
 }
 
 // idle holds a connection, which the server gives to somebody else when it needs the place.
