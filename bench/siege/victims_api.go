@@ -32,11 +32,12 @@ func (c *callers) close() error {
 	return c.grpc.Close()
 }
 
-// call makes a linearizable read.
+// call makes a linearizable read. It waits for a connection: Dial gives up on one after a second,
+// which is less than newcomerBound.
 func (c *callers) call(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerLimit)
 	defer cancel()
-	_, err := quoratev1.NewGateServiceClient(c.grpc).ListInstances(ctx, &quoratev1.ListInstancesRequest{})
+	_, err := quoratev1.NewGateServiceClient(c.grpc).ListInstances(ctx, &quoratev1.ListInstancesRequest{}, grpc.WaitForReady(true))
 	return err
 }
 
