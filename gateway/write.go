@@ -13,6 +13,7 @@ import (
 
 	"quorate/opcua/server"
 	peerv1 "quorate/proto/quorate/peer/v1"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // The values of a source's writes, but for the default, forward.
@@ -41,8 +42,9 @@ type WritesConfig struct {
 	Admit func(context.Context) error
 	// Guard has another process abort a socket when the right runs out.
 	Guard func(*net.TCPConn) (release func())
-	// Audit gets the records of the sources that have auditWrites.
+	// Audit gets a line, and Trail a record, for each operation on a source that has auditWrites.
 	Audit *slog.Logger
+	Trail func(*quoratev1.AuditRecord)
 }
 
 // Writes brings the writes and method calls of clients to the sources, from one server of the set at

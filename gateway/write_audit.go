@@ -9,7 +9,9 @@ import (
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/opcua/server"
 	"quorate/opcua/wire"
+	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // A record shows the first maxAuditedElements of an array, and maxAuditedText bytes of any text.
@@ -52,21 +54,36 @@ func (w *Writes) audit(o *order, before []*ua.DataValue, done results) {
 			"outcome", outcome, "actor", o.by.Name, "role", o.by.Role.String(), "from", o.by.Address, "through", o.through,
 			"source", o.link.settings.GetId(), "result", wire.StatusName(r.StatusCode),
 		}
+		entry := &quoratev1.AuditRecord{
+			Actor:  &quoratev1.Actor{Name: o.by.Name, Role: o.by.Role.String(), Address: o.by.Address},
+			Member: o.through, Result: outcome,
+		}
+		if r.StatusCode != ua.StatusOK {
+			entry.Reason = wire.StatusName(r.StatusCode)
+		}
 		if len(o.calls) > 0 {
 			m := o.calls[i]
+			// Arguments may be secrets, which are not to be replicated.
+			entry.Method, entry.Object, entry.Detail = server.DeedCall, m.ObjectID.String(), m.MethodID.String()
 			record = append(record, "method", "Call", "node", auditedText(m.ObjectID.String()), "called", auditedText(m.MethodID.String()),
 				"arguments", auditedValue(m.InputArguments))
 		} else {
 			v := o.writes[i]
-			record = append(record, "method", "Write", "node", auditedText(v.NodeID.String()), "new", auditedValue(v.Value))
+			value := auditedValue(v.Value)
+			entry.Method, entry.Object, entry.Detail = server.DeedWrite, v.NodeID.String(), value
+			record = append(record, "method", "Write", "node", auditedText(entry.Object), "new", value)
 			if before != nil {
-				record = append(record, "old", auditedValue(before[i]))
+				old := auditedValue(before[i])
+				record, entry.Detail = append(record, "old", old), value+", was "+old
 			}
 			if v.AttributeID != ua.AttributeIDValue || v.IndexRange != "" {
 				record = append(record, "attribute", uint32(v.AttributeID), "range", auditedText(v.IndexRange))
 			}
 		}
 		w.cfg.Audit.Log(context.Background(), level, "change", record...)
+		if o.by.Role >= server.RoleOperator { // The endpoint tells of the others, for all sources.
+			w.cfg.Trail(entry)
+		}
 	}
 }
 

@@ -52,6 +52,7 @@ type writeMember struct {
 	term   atomic.Uint64
 	mu     sync.Mutex
 	logged bytes.Buffer
+	trail  []*quoratev1.AuditRecord
 }
 
 func (m *writeMember) Write(b []byte) (int, error) {
@@ -121,6 +122,11 @@ func (r *writeRig) member(id string) *writeMember {
 	m.Writes = NewWrites(m.port)
 	m.Attach(WritesConfig{
 		Gateway: m.g, Hold: m.hold, Audit: logger, Admit: func(context.Context) error { return nil },
+		Trail: func(r *quoratev1.AuditRecord) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.trail = append(m.trail, r)
+		},
 		Peer: func(id string) (grpc.ClientConnInterface, error) {
 			return map[string]*writeMember{"m1": r.m1, "m2": r.m2}[id].conn, nil
 		},

@@ -66,6 +66,13 @@ func TestEachWriteHasItsOwnResultAndRecord(t *testing.T) {
 	if log := r.m2.log(); !strings.Contains(log, `outcome=refused actor="" role=viewer`) || len(r.values()) != 1 {
 		t.Errorf("%v has landed, and m2 has logged\n%s", r.values(), log)
 	}
+	if len(r.m1.trail) != 3 || len(r.m2.trail) != 0 {
+		t.Fatalf("m1 has recorded %v, and m2 %v", r.m1.trail, r.m2.trail)
+	}
+	if e := r.m1.trail[1]; e.GetActor().GetAddress() != "client:1" || e.GetMember() != "m2" || e.GetObject() != "ns=4;s=Line.Recipe" ||
+		e.GetDetail() != `"stout\n", was "pale-ale"` || e.GetResult() != "accepted" || r.m1.trail[0].GetReason() != "BadTypeMismatch" {
+		t.Errorf("m1 has recorded %v", r.m1.trail)
+	}
 }
 
 func TestWritesAreSplitByTheLimitOfTheSource(t *testing.T) {

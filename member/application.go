@@ -108,12 +108,12 @@ func (a *application) inUse() (chain, authorities []*x509.Certificate) {
 // push lets administrators replace the certificate and change the group's trust over OPC UA. The
 // services check and record what they do as if it had come by gRPC.
 func (a *application) push(s *Settings, services *rpc.Server) *endpoint.Push {
-	return &endpoint.Push{Replace: a.replace, Hosts: s.applicationHosts(), Trust: func(caller server.Identity) (quoratev1.TrustServiceClient, error) {
+	return &endpoint.Push{Replace: a.replace, Hosts: s.applicationHosts(), Trust: func(caller server.Identity, address string) (quoratev1.TrustServiceClient, error) {
 		role, err := pki.ParseRole(caller.Role.String())
 		if err != nil {
 			return nil, err
 		}
-		conn, err := services.InProcess(pki.Identity{Name: caller.Name, Role: role}, "opc.tcp")
+		conn, err := services.InProcess(pki.Identity{Name: caller.Name, Role: role}, address)
 		return quoratev1.NewTrustServiceClient(conn), err
 	}}
 }

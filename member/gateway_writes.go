@@ -7,6 +7,7 @@ import (
 
 	"quorate/gateway"
 	"quorate/node"
+	"quorate/telemetry"
 )
 
 // lastWriteMargin is how long before its lease runs out a server stops writing. The guard resets
@@ -17,7 +18,7 @@ const lastWriteMargin = 150 * time.Millisecond
 func (p *parts) attachWrites(m *Member) {
 	manager := m.manager.Load()
 	m.writes.Attach(gateway.WritesConfig{
-		Gateway: m.gateway, Peer: m.node.Bulk, Audit: p.logger,
+		Gateway: m.gateway, Peer: m.node.Bulk, Audit: telemetry.Unleveled(p.logger), Trail: m.audits.addWrite,
 		Hold: func() gateway.Hold {
 			if right := manager.Right(); right.Left > lastWriteMargin {
 				return gateway.Hold{Term: right.Term, For: right.For}

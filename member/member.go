@@ -73,6 +73,10 @@ type Member struct {
 	// inspector shows people the sources.
 	inspector *gateway.Inspector
 
+	// audits gathers for the audit trail, until stopAudits.
+	audits     *auditQueue
+	stopAudits func()
+
 	// guard acts for this member when it hangs or has died.
 	guard  *guard.Guard
 	holder holder
@@ -127,6 +131,7 @@ func (p *parts) close() error {
 func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	s := p.settings
 	m := &Member{logger: p.logger, failures: make(chan error, failureKinds)}
+	m.audits = p.newAuditQueue(m)
 	var err error
 	if m.metrics, err = telemetry.NewMetrics(s.Site, s.Member); err != nil {
 		return nil, err
@@ -176,6 +181,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, AllowHealthURL: p.health.Check, Routes: p.routes(m),
 		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Sources: m.inspector, Right: manager.Right,
 		Limits: s.API.Limits.runtime(),
+		Trail:  m.audits.add,
 	})
 	if err != nil {
 		return nil, err
@@ -202,6 +208,7 @@ func (p *parts) openEndpoint(m *Member, application *application) (err error) {
 		SetMaintenance: maintenanceBy(m.rpc), Version: p.version, ShutdownNotice: s.shutdownNotice(), Logger: p.logger,
 		Registration: endpoint.Registration{DiscoveryURL: s.OPCUA.DiscoveryURL, EndpointURL: s.OPCUA.EndpointURL}, Writes: m.writes,
 		Metrics: m.metrics, Limits: limits, ChannelLimits: channelLimits, Tree: m.tree, Gateway: m.gateway, Push: application.push(s, m.rpc),
+		Witness: m.audits.witness,
 	})
 	if err != nil {
 		return err
@@ -276,7 +283,7 @@ func maintenanceBy(services *rpc.Server) endpoint.MaintenanceFunc {
 		if err != nil {
 			return err
 		}
-		conn, err := services.InProcess(pki.Identity{Name: caller.Name, Role: role}, "opc.tcp")
+		conn, err := services.InProcess(pki.Identity{Name: caller.Name, Role: role}, server.SessionOf(ctx).Address())
 		if err != nil {
 			return err
 		}

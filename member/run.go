@@ -12,7 +12,7 @@ import (
 // start runs all parts. Each that ends without being told to is a failure of the member.
 func (m *Member) start(p *parts) {
 	ctx, cancel := context.WithCancel(context.Background())
-	m.stopManager = cancel
+	m.stopManager, m.stopAudits = cancel, m.audits.start()
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.tellLevels(ctx) })
 	m.running.Go(func() { m.trust.keep(ctx) })
@@ -67,6 +67,7 @@ func (m *Member) Stop(ctx context.Context) error {
 	}
 	m.page.Close() // Its streams have no end by themselves.
 	errs = append(errs, named("rpc", m.rpc.Shutdown(ctx)), named("origins", m.closeOrigins()))
+	m.stopAudits()
 	m.stopManager()
 	errs = append(errs, named("node", m.node.Shutdown(ctx)), named("metrics", m.metrics.Shutdown(ctx)))
 	m.running.Wait()

@@ -66,6 +66,9 @@ func TestServerStateChangeGoesThroughTheLog(t *testing.T) {
 	if !declared.GetActive() || declared.GetReason() != "new bearings" || declared.GetActor().GetName() != "ada" || declared.GetEstimatedReturn() == nil {
 		t.Errorf("the state has %v", declared)
 	}
+	if from := declared.GetActor().GetAddress(); !strings.HasPrefix(from, "127.0.0.1:") {
+		t.Errorf("it came from %q", from)
+	}
 	if status := call("ada", password, ua.ServerStateRunning); status != ua.StatusOK {
 		t.Errorf("and back: %v", status)
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -59,7 +60,9 @@ func auditTo(logger *slog.Logger) func(AuditRecord) {
 		if r.Outcome != Accepted {
 			level = slog.LevelWarn
 		}
-		attributes := append(make([]slog.Attr, 0, 11), slog.String("outcome", string(r.Outcome)), slog.String("method", r.Method),
+		object, _ := fsm.AuditSubject(r.Request)
+		attributes := append(make([]slog.Attr, 0, 12), slog.String("outcome", string(r.Outcome)), slog.String("method", r.Method),
+			slog.String("object", object[:min(len(object), fsm.MaxAuditText)]),
 			slog.String("actor", r.Actor.GetName()), slog.String("role", r.Actor.GetRole()), slog.String("from", r.Actor.GetAddress()),
 			slog.String("requestId", r.RequestID), slog.Uint64("generation", r.Generation), slog.Uint64("revision", r.Revision))
 		if r.Outcome != Accepted {
@@ -70,10 +73,12 @@ func auditTo(logger *slog.Logger) func(AuditRecord) {
 }
 
 // audit records a change that was asked for, with the answer that the caller is about to get.
-func (s *Server) audit(c *call, request, response any, err error) {
+// applied says that the answer is the state machine's.
+func (s *Server) audit(c *call, request, response any, err error, applied bool) {
+	state := s.config.Node.Local().State
 	record := AuditRecord{
 		Time: s.config.Now(), Actor: c.caller.actor(), Method: c.method, RequestID: c.requestID, Outcome: Accepted,
-		Generation: s.config.Node.Local().State.CurrentGeneration().GetNumber(),
+		Generation: state.CurrentGeneration().GetNumber(),
 	}
 	if message, ok := request.(proto.Message); ok {
 		record.Request = withoutSecrets(message)
@@ -89,6 +94,9 @@ func (s *Server) audit(c *call, request, response any, err error) {
 		record.Outcome = outcomeOf(record.Code, record.Reason)
 	}
 	s.config.Audit(record)
+	if !applied || state.CommandVersion() < fsm.AccessVersion {
+		s.trailChange(record)
+	}
 }
 
 // redacted stands where a secret was, so that it can be seen that there was one.

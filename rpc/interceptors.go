@@ -36,9 +36,11 @@ type call struct {
 func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (response any, err error) {
 	c := &call{method: info.FullMethod, rule: rules[info.FullMethod]}
 	defer func() {
-		err = s.answer(c, err)
-		if c.rule.audited {
-			s.audit(c, request, response, err)
+		applied := c.rule.audited && wasApplied(request, err)
+		if err = s.answer(c, err); c.rule.audited {
+			s.audit(c, request, response, err, applied)
+		} else {
+			s.trailDenial(c, request, err)
 		}
 	}()
 	defer s.recover(c, &err)
@@ -71,7 +73,10 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 // nothing.
 func (s *Server) stream(server any, raw grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	c := &call{method: info.FullMethod, rule: rules[info.FullMethod]}
-	defer func() { err = s.answer(c, err) }()
+	defer func() {
+		err = s.answer(c, err)
+		s.trailDenial(c, nil, err)
+	}()
 	defer s.recover(c, &err)
 
 	inFlight, err := s.acquire(c.rule.kind)

@@ -96,8 +96,11 @@ type Config struct {
 	// Logger is told of failures; nil means slog.Default.
 	Logger *slog.Logger
 	// Audit is told of each change that was asked for, accepted or not. It is called from many goroutines, and the caller
-	// waits for it. Nil means that the Logger gets a line for each.
+	// waits for it. Nil means that the Logger gets a line for each, whatever its level.
 	Audit func(AuditRecord)
+	// Trail takes the records for the audit trail that the state machine can't make: of what did not
+	// reach the log. It gives them their time and member, and doesn't wait. Nil drops them.
+	Trail func(*quoratev1.AuditRecord)
 	// Metrics are served at /metrics to viewers, and get what this package measures. Nil means that there are none.
 	Metrics *telemetry.Metrics
 	// Page is the web page. Nil means that there is none.
@@ -231,7 +234,10 @@ func (c *Config) complete() error {
 		c.Logger = slog.Default()
 	}
 	if c.Audit == nil {
-		c.Audit = auditTo(c.Logger)
+		c.Audit = auditTo(telemetry.Unleveled(c.Logger))
+	}
+	if c.Trail == nil {
+		c.Trail = func(*quoratev1.AuditRecord) {}
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -225,7 +225,7 @@ func (s *Server) propose(ctx context.Context, requestID string, command *logv1.C
 	if err != nil {
 		return nil, err
 	}
-	return outcome, refused(outcome)
+	return outcome, refusedInLog(outcome)
 }
 
 // read returns a view of the state, and the header for an answer from it.

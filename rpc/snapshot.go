@@ -2,10 +2,12 @@ package rpc
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"log/slog"
 	"slices"
 
+	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -32,6 +34,9 @@ func (s *snapshotService) SaveSnapshot(request *quoratev1.SaveSnapshotRequest, s
 	actor := callerFrom(stream.Context()).actor()
 	s.server.config.Logger.Info("sending a snapshot", slog.String("actor", actor.GetName()), slog.String("from", actor.GetAddress()),
 		slog.Uint64("revision", header.GetRevision()), slog.Int64("bytes", size))
+	s.server.trail(&quoratev1.AuditRecord{
+		Actor: actor, Method: "SaveSnapshot", Detail: fmt.Sprint("revision ", header.GetRevision()), Result: fsm.AuditAccepted,
+	})
 	if err := stream.Send(&quoratev1.SaveSnapshotResponse{Header: header, Size: uint64(size)}); err != nil {
 		return err
 	}

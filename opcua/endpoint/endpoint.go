@@ -116,6 +116,8 @@ type Config struct {
 
 	// SetMaintenance is behind the method RequestServerStateChange. Without it the Server object has no such method.
 	SetMaintenance MaintenanceFunc
+	// Witness is as in server.Config.
+	Witness func(server.Deed)
 
 	// Push is behind the ServerConfiguration object. Without it there is none.
 	Push *Push
@@ -243,6 +245,7 @@ func New(cfg Config) (*Endpoint, error) {
 		Verify:          cfg.verify,
 		Conceal:         certstore.OnWire,
 		MethodAudits:    methodAudits(),
+		Witness:         cfg.Witness,
 		UserTokens:      cfg.userTokens(),
 		Authenticate:    cfg.authenticate,
 		Judge:           e.newJudge,

@@ -24,7 +24,7 @@ type Push struct {
 	// Replace stores a certificate (DER) and its key durably, and has Config.Certificate give them.
 	Replace func(certificate []byte, key *rsa.PrivateKey) error
 	// Trust is the group's TrustService as a user reaches it.
-	Trust func(caller server.Identity) (quoratev1.TrustServiceClient, error)
+	Trust func(caller server.Identity, address string) (quoratev1.TrustServiceClient, error)
 	// Hosts are those that a new certificate has to name.
 	Hosts []string
 }

@@ -88,7 +88,7 @@ func TestPushTakesIssuersInTheirOwnArgument(t *testing.T) {
 	between := testkit.NewCertificate(t, "urn:demo:between", &root, own.key, authority)
 	issued := testkit.NewCertificate(t, uriOf("m1"), &between, own.key, func(c *x509.Certificate) { c.ExtKeyUsage = nil })
 	p := &pusher{cfg: &Config{ApplicationURI: uriOf("m1"), Certificate: own.give, Now: time.Now, Push: &Push{
-		Trust: func(server.Identity) (quoratev1.TrustServiceClient, error) { return noTrust{}, nil },
+		Trust: func(server.Identity, string) (quoratev1.TrustServiceClient, error) { return noTrust{}, nil },
 	}}}
 	tooMany := [][]byte{between.Raw, root.Raw}
 	for len(tooMany) < certstore.MaxChain {

@@ -162,7 +162,7 @@ func (l *trustList) items() (list []*quoratev1.TrustItem, kinds map[string]strin
 
 // groupItems asks the group, since this member's state may lag.
 func (p *pusher) groupItems(ctx context.Context, c pushCall) ([]*quoratev1.TrustItem, ua.StatusCode) {
-	service, err := p.cfg.Push.Trust(c.user)
+	service, err := p.cfg.Push.Trust(c.user, c.session.Address())
 	if err != nil {
 		return nil, statusOf(err)
 	}
@@ -205,7 +205,7 @@ func (p *pusher) changeTrust(ctx context.Context, c pushCall, edit func(*trustLi
 	if status := p.staysTrusted(before, after); status != ua.StatusOK {
 		return status
 	}
-	service, err := p.cfg.Push.Trust(c.user)
+	service, err := p.cfg.Push.Trust(c.user, c.session.Address())
 	if err == nil {
 		_, err = service.ChangeTrust(ctx, request)
 	}

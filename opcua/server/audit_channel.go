@@ -35,6 +35,7 @@ type refusals struct {
 var _ channel.Auditor = handler{}
 
 func (h handler) Handshaken(ch *channel.Channel, shake channel.Handshake) {
+	h.witnessHandshake(ch, shake)
 	if h.audited() {
 		h.auditHandshake(ch, shake)
 	}

@@ -25,3 +25,11 @@ func (c CallingSession) Ended() bool {
 	bound := c.session.bound.Load()
 	return bound != nil && bound.identity != c.user
 }
+
+// Address returns where the session's client is now, as HOST:PORT.
+func (c CallingSession) Address() string {
+	if c.session == nil {
+		return ""
+	}
+	return c.session.channel().RemoteAddr().String()
+}

@@ -69,6 +69,8 @@ type Config struct {
 	Methods map[space.Key]Method
 	// MethodAudits say which methods, also of the Branch, change nothing or take secrets.
 	MethodAudits map[space.Key]MethodAudit
+	// Witness is told of each Deed, by many goroutines, and must not wait. Nil is none.
+	Witness func(Deed)
 
 	// Discovery gives the servers that FindServers lists; this one is added to them, by the URL that the client used. It is
 	// called for every request, and must be cheap.

@@ -123,6 +123,9 @@ func (v *services) answer(ch secureChannel, s *session, requestID uint32, req ua
 	if v.audited() {
 		v.auditRequest(ch, s, req, resp, status)
 	}
+	if v.cfg.Witness != nil {
+		v.witnessRequest(ch, s, req, resp, status)
+	}
 	if status != ua.StatusOK {
 		resp = &ua.ServiceFault{}
 	}
