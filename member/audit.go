@@ -3,13 +3,18 @@ package member
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
 	"errors"
+	"fmt"
+	"net"
 
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/fsm"
 	"quorate/opcua/server"
 	"quorate/opcua/wire"
+	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -18,8 +23,8 @@ import (
 var errNoTrail = errors.New("the group's command version has no audit trail")
 
 // newAuditQueue makes the queue of a member, whose node is opened before the queue runs.
-func (p *parts) newAuditQueue(m *Member) *auditQueue {
-	return newAuditQueue(p.settings.Member, memberClock(p.settings.Clock.WallOffsetFile).Wall, p.logger,
+func (p *parts) newAuditQueue(m *Member, credentials *pki.Credentials) *auditQueue {
+	q := newAuditQueue(p.settings.Member, memberClock(p.settings.Clock.WallOffsetFile).Wall, p.logger,
 		func(ctx context.Context, batch *logv1.Command) error {
 			if m.node.Local().State.CommandVersion() < fsm.AccessVersion {
 				return errNoTrail
@@ -30,6 +35,10 @@ func (p *parts) newAuditQueue(m *Member) *auditQueue {
 			}
 			return err
 		})
+	if credentials != nil {
+		credentials.OnRefusal(q.addRefusedCertificate)
+	}
+	return q
 }
 
 // auditBatch makes the command for some records. It has a request id, so that it may be sent again.
@@ -61,4 +70,13 @@ func (q *auditQueue) witness(d server.Deed) {
 func (q *auditQueue) addWrite(r *quoratev1.AuditRecord) {
 	r.Class = fsm.AuditWrites
 	q.add(r)
+}
+
+// addRefusedCertificate records a caller whom the gRPC, HTTP or raft port has turned away.
+func (q *auditQueue) addRefusedCertificate(from net.Addr, shown *x509.Certificate, why error) {
+	q.add(&quoratev1.AuditRecord{
+		Actor:  &quoratev1.Actor{Name: shown.Subject.CommonName, Address: from.String()},
+		Method: server.DeedConnect, Object: fmt.Sprintf("%x", sha256.Sum256(shown.Raw)), Detail: why.Error(),
+		Result: fsm.AuditRefused, Reason: "CERTIFICATE_REFUSED", Class: fsm.AuditStrangers,
+	})
 }

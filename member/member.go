@@ -131,7 +131,6 @@ func (p *parts) close() error {
 func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	s := p.settings
 	m := &Member{logger: p.logger, failures: make(chan error, failureKinds)}
-	m.audits = p.newAuditQueue(m)
 	var err error
 	if m.metrics, err = telemetry.NewMetrics(s.Site, s.Member); err != nil {
 		return nil, err
@@ -141,6 +140,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.audits = p.newAuditQueue(m, credentials)
 	if err := p.listen(credentials); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -22,6 +23,8 @@ type Credentials struct {
 	mu      sync.Mutex
 	current *material
 	seen    [3]os.FileInfo // what was on disk when it was last read, well or badly
+
+	onRefusal func(net.Addr, *x509.Certificate, error)
 }
 
 // material is one consistent set of what the files hold. It never changes.
@@ -195,6 +198,7 @@ func (c *Credentials) server(allow func(Identity) error) *tls.Config {
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		return c.verifyPeer(state, x509.ExtKeyUsageClientAuth, allow)
 	}
+	c.tellRefusals(config)
 	return config
 }
 
