@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -50,6 +51,10 @@ func (n *Node) describe(ctx context.Context, s raft.Server) *quoratev1.Member {
 		if resp, err := peer.Status(ctx, &peerv1.StatusRequest{}); err == nil && resp.GetMember().GetId() == string(s.ID) {
 			m = resp.GetMember()
 			m.Reachable = true
+			if slices.ContainsFunc(m.GetRefusals(), func(r *quoratev1.HandshakeRefusal) bool { return r.GetBy() == n.cfg.ID }) {
+				// It was not told why. This member finds out by a call of its own, which the transport notes.
+				_, _ = n.cfg.Transport.Handshake(ctx, string(s.ID), string(s.Address))
+			}
 		}
 	}
 	m.Id, m.RaftAddress = string(s.ID), string(s.Address)

@@ -173,7 +173,14 @@ func markRefused(members []*quoratev1.Member) {
 	var all []*quoratev1.HandshakeRefusal
 	byID := map[string]*quoratev1.Member{}
 	for _, m := range members {
-		all, byID[m.GetId()] = append(all, m.GetRefusals()...), m
+		byID[m.GetId()] = m
+		for _, r := range m.GetRefusals() {
+			if r.GetBy() == m.GetId() { // Who refuses knows best why.
+				all = slices.Insert(all, 0, r)
+			} else {
+				all = append(all, r)
+			}
+		}
 	}
 	hasMajority := func(id string) bool {
 		voters, with := 0, 0
