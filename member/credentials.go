@@ -34,6 +34,9 @@ func (s *Settings) LoadCredentials() (*pki.Credentials, error) {
 	if !identity.Member || identity.Name != s.Member || identity.Site != s.Site {
 		return nil, fmt.Errorf("tls.cert: is that of %s, not of member %s of site %s", identity.URI(), s.Member, s.Site)
 	}
+	if err := credentials.UseCRLs(s.TLS.CRL); err != nil {
+		return nil, fmt.Errorf("tls.crl: %w", err)
+	}
 	return credentials, nil
 }
 
@@ -49,6 +52,13 @@ func (p *parts) credentials() (*pki.Credentials, error) {
 			return
 		}
 		p.logger.Info("the certificates were read again")
+	})
+	credentials.OnCRL(func(file string, err error) {
+		if err != nil {
+			p.logger.Error("a CRL needs attention; the last good one stays in force", "file", file, "error", err)
+			return
+		}
+		p.logger.Info("a CRL was read again", "file", file)
 	})
 	return credentials, nil
 }

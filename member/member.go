@@ -141,6 +141,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	m.audits = p.newAuditQueue(m, credentials)
+	m.revocations.guard(credentials)
 	if err := p.listen(credentials); err != nil {
 		return nil, err
 	}

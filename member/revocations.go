@@ -40,6 +40,8 @@ type revocationFeed struct {
 	peerv1.UnimplementedRevocationServiceServer
 	file   string
 	logger *slog.Logger
+	// tls is nil in dev.
+	tls *pki.Credentials
 
 	// node is set once it is open, which is after the first handshakes of the raft port.
 	node atomic.Pointer[node.Node]
@@ -102,6 +104,29 @@ func revoked(r *quoratev1.Revocation) error {
 		return nil
 	}
 	return fmt.Errorf("the access of %s is revoked", fsm.DescribeSubject(r.GetSubject()))
+}
+
+// guard has the TLS of all ports go by the revocations.
+func (f *revocationFeed) guard(credentials *pki.Credentials) {
+	if f.tls = credentials; credentials == nil {
+		return
+	}
+	credentials.SetRevoked(func(who pki.Identity, chain []*x509.Certificate) error {
+		kind := fsm.SubjectPerson
+		if who.Member {
+			kind = fsm.SubjectMember
+		} else if who.Adapter {
+			kind = fsm.SubjectAdapter
+		}
+		return f.check(kind, who.Name, chain)
+	})
+}
+
+// endConnections closes the TLS connections that are no longer acceptable, until ctx ends.
+func (f *revocationFeed) endConnections(ctx context.Context) {
+	if f.tls != nil {
+		f.tls.Watch(ctx, f.changed)
+	}
 }
 
 // follow tells of each change and writes the copy, until ctx ends.

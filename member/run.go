@@ -20,6 +20,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.revocations.catchUp(ctx) })
 	m.running.Go(func() { m.reviewConnections(ctx) })
 	m.running.Go(func() { m.certificates.run(ctx) })
+	m.running.Go(func() { m.revocations.endConnections(ctx) })
 	m.sources.start()
 	m.running.Go(func() { m.sources.follow(ctx) })
 	m.running.Go(func() { m.compareSources(ctx, p.settings.Gateway.CompareInterval) })

@@ -107,9 +107,10 @@ type opcuaSettings struct {
 }
 
 type tlsSettings struct {
-	CA   string `koanf:"ca"`
-	Cert string `koanf:"cert"`
-	Key  string `koanf:"key"`
+	CA   string   `koanf:"ca"`
+	Cert string   `koanf:"cert"`
+	Key  string   `koanf:"key"`
+	CRL  []string `koanf:"crl"`
 }
 
 // bootstrapMember is one voter of the group's first configuration.

@@ -3,6 +3,7 @@ package member
 import (
 	"fmt"
 	"net/url"
+	"strings"
 
 	"quorate/loopback"
 )
@@ -17,7 +18,7 @@ func (s *Settings) checkDev(f *findings) {
 	if s.devByEnvironment {
 		off = "unset " + VariableName("dev")
 	}
-	if key := firstGiven("tls.ca", s.TLS.CA, "tls.cert", s.TLS.Cert, "tls.key", s.TLS.Key); key != "" {
+	if key := firstGiven("tls.ca", s.TLS.CA, "tls.cert", s.TLS.Cert, "tls.key", s.TLS.Key, "tls.crl", strings.Join(s.TLS.CRL, "")); key != "" {
 		f.add("dev", "is not allowed beside %s: %s, or remove tls to try things out on loopback", key, off)
 		return // The addresses are right once dev is gone.
 	}

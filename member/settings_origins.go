@@ -198,6 +198,9 @@ func (s *Settings) ownPaths() []ownPath {
 		{"outbox.kafka.tls.key", kafka.TLS.Key}, {"outbox.kafka.tls.cert", kafka.TLS.Cert}, {"outbox.kafka.tls.ca", kafka.TLS.CA},
 		{"outbox.mqtt.tls.key", mqtt.TLS.Key}, {"outbox.mqtt.tls.cert", mqtt.TLS.Cert}, {"outbox.mqtt.tls.ca", mqtt.TLS.CA},
 	}
+	for _, file := range s.TLS.CRL {
+		named = append(named, ownPath{"tls.crl", file})
+	}
 	for i, secret := range s.Origins.Secrets {
 		named = append(named, ownPath{fmt.Sprintf("origins.secrets[%d].file", i), secret.File})
 	}

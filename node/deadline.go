@@ -53,6 +53,9 @@ func (s *stream) outbound(conn net.Conn, target raft.ServerAddress, timeout time
 
 // SetDeadline implements net.Conn. Raft begins each plain exchange with it, and gives a large snapshot more than Timing.RPC.
 func (c *outbound) SetDeadline(t time.Time) error {
+	if pooled, ok := c.Conn.(*redialling); ok {
+		pooled.refresh()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timeout, c.drained = max(c.rpc, min(time.Until(t), stallTimeout)), time.Time{}

@@ -74,8 +74,8 @@ func (t *NetTransport) identify(raw net.Conn) (_ net.Conn, kind byte, err error)
 		return nil, 0, err
 	}
 	conn := &memberConn{Conn: raw}
-	if t.creds != nil {
-		if conn.Conn, conn.caller.Member, err = t.acceptTLS(raw); err != nil {
+	if tracked, ok := raw.(*pki.Conn); ok {
+		if conn.Conn, conn.caller.Member, err = t.acceptTLS(tracked); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -91,15 +91,18 @@ func (t *NetTransport) identify(raw net.Conn) (_ net.Conn, kind byte, err error)
 	if err != nil {
 		return nil, 0, err
 	}
-	if kind == streamRaft {
+	switch kind {
+	case streamRaft:
 		conn.admit = t.host.Admit
+	case streamPeer:
+		conn.Conn = draining(conn.Conn)
 	}
 	return conn, kind, raw.SetDeadline(time.Time{})
 }
 
 // acceptTLS secures a connection, and returns the member that its certificate names.
-func (t *NetTransport) acceptTLS(raw net.Conn) (net.Conn, string, error) {
-	secured := tls.Server(raw, t.creds.MemberServerTLS())
+func (t *NetTransport) acceptTLS(tracked *pki.Conn) (net.Conn, string, error) {
+	secured := tls.Server(tracked, t.creds.MemberServerTLS())
 	if err := secured.HandshakeContext(t.ctx); err != nil {
 		return nil, "", err
 	}
@@ -108,7 +111,7 @@ func (t *NetTransport) acceptTLS(raw net.Conn) (net.Conn, string, error) {
 		return nil, "", errors.New("no certificate")
 	}
 	identity, err := pki.IdentityOf(chain[0])
-	return secured, identity.Name, err
+	return secured, identity.Name, errors.Join(err, tracked.Secured(chain))
 }
 
 func (t *NetTransport) answerHello(conn *memberConn) (kind byte, err error) {
@@ -148,6 +151,9 @@ func (t *NetTransport) Handshake(ctx context.Context, id, target string) (*peerv
 // dial opens a connection of a kind to a member.
 func (t *NetTransport) dial(ctx context.Context, id, target string, kind byte) (net.Conn, error) {
 	conn, _, err := t.handshake(ctx, id, target, kind)
+	if kind == streamPeer {
+		return draining(conn), err
+	}
 	return conn, err
 }
 
@@ -211,10 +217,14 @@ func (t *NetTransport) connect(ctx context.Context, id, target string, first ...
 	}
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if t.creds != nil {
-		secured := tls.Client(conn, t.clientTLS(id))
+		tracked := t.creds.Track(conn, pki.DialledMember)
+		secured := tls.Client(tracked, t.clientTLS(id))
 		if err := secured.HandshakeContext(ctx); err != nil {
 			_ = conn.Close()
 			return nil, err
+		}
+		if err := tracked.Secured(secured.ConnectionState().PeerCertificates); err != nil {
+			return nil, err // It is being closed.
 		}
 		conn = secured
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"quorate/pki"
 	"quorate/places"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	"quorate/telemetry"
@@ -167,6 +168,9 @@ func (t *NetTransport) accept() {
 				return
 			}
 			continue
+		}
+		if t.creds != nil {
+			conn = t.creds.Track(conn, pki.AcceptedMember)
 		}
 		waiting := t.pending.Admit(conn)
 		t.tasks.Go(func() {

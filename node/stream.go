@@ -92,14 +92,20 @@ func (s *stream) end() {
 
 // Dial implements raft.StreamLayer.
 func (s *stream) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
-	defer cancel()
 	s.t.mu.Lock()
 	id := s.t.ids[target]
 	s.t.mu.Unlock()
-	conn, err := s.t.dial(ctx, id, string(target), streamRaft)
+	dial := func() (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
+		defer cancel()
+		return s.t.dial(ctx, id, string(target), streamRaft)
+	}
+	conn, err := dial()
 	if err != nil {
 		return nil, err
+	}
+	if underTLS(conn) != nil {
+		conn = &redialling{conn: conn, dial: dial}
 	}
 	tracked := s.track(s.outbound(conn, target, timeout), func() {})
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorate/fsm"
+	"quorate/pki"
 	logv1 "quorate/proto/quorate/log/v1"
 	peerv1 "quorate/proto/quorate/peer/v1"
 )
@@ -54,6 +56,8 @@ type Credentials interface {
 	MemberServerTLS() *tls.Config
 	// MemberClientTLS accepts only a server that proves to be the expected member.
 	MemberClientTLS(expectMember string) *tls.Config
+	// Track returns the connection to run TLS over, which ends when the other side is no longer acceptable.
+	Track(net.Conn, pki.Use) *pki.Conn
 }
 
 // Errors cross from member to member as an ErrorInfo with this domain and the kind's name as reason, so that the asking member knows whether

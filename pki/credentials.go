@@ -19,6 +19,9 @@ type Credentials struct {
 	files    [3]string // certificate, key, authority
 	now      func() time.Time
 	onReload func(error)
+	revoked  func(Identity, []*x509.Certificate) error
+	crls     crlFiles
+	open     sync.Map // the keys are the *Conn that are secured
 
 	mu      sync.Mutex
 	current *material
@@ -30,6 +33,7 @@ type Credentials struct {
 // material is one consistent set of what the files hold. It never changes.
 type material struct {
 	certificate tls.Certificate
+	chain       []*x509.Certificate // from its leaf to its authority
 	identity    Identity
 	roots       *x509.CertPool
 	authorities []*x509.Certificate // the intermediates, then the roots
@@ -126,16 +130,19 @@ func (c *Credentials) read() (*material, error) {
 	for _, certificate := range certificates {
 		m.certificate.Certificate = append(m.certificate.Certificate, certificate.Raw)
 	}
-	if m.identity, err = m.verify(certificates, c.now(), x509.ExtKeyUsageAny); err != nil {
+	identity, chains, err := m.verify(certificates, c.now(), x509.ExtKeyUsageAny)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.files[0], err)
 	}
+	m.identity, m.chain = identity, chains[0]
 	return m, nil
 }
 
-// verify checks a chain against the authority and returns the identity of its leaf.
-func (m *material) verify(chain []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) (Identity, error) {
+// verify checks a chain against the authority and returns the identity of its leaf, and its ways to
+// an authority.
+func (m *material) verify(chain []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) (Identity, [][]*x509.Certificate, error) {
 	if len(chain) == 0 {
-		return Identity{}, errors.New("pki: the peer showed no certificate")
+		return Identity{}, nil, errors.New("pki: the peer showed no certificate")
 	}
 	options := x509.VerifyOptions{
 		Roots: m.roots, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
@@ -143,20 +150,23 @@ func (m *material) verify(chain []*x509.Certificate, now time.Time, usage x509.E
 	for _, certificate := range chain[1:] {
 		options.Intermediates.AddCert(certificate)
 	}
-	if _, err := chain[0].Verify(options); err != nil {
-		return Identity{}, fmt.Errorf("pki: %w", err)
+	chains, err := chain[0].Verify(options)
+	if err != nil {
+		return Identity{}, nil, fmt.Errorf("pki: %w", err)
 	}
-	return IdentityOf(chain[0])
+	identity, err := IdentityOf(chain[0])
+	return identity, chains, err
 }
 
 // ServerTLS is for listeners of the public APIs: the caller shows a certificate of this site, of a person or a member.
+// One who is revoked gets through, so that he can be told: the listener asks Conn.Secured.
 func (c *Credentials) ServerTLS() *tls.Config {
-	return c.server(func(Identity) error { return nil })
+	return c.server(func(Identity, [][]*x509.Certificate) error { return nil })
 }
 
 // MemberServerTLS is for the raft listener: the caller is another member of this site.
 func (c *Credentials) MemberServerTLS() *tls.Config {
-	return c.server(mustBeMember)
+	return c.server(c.mustBeMember)
 }
 
 // ClientTLS is for clients of the public APIs: the server's certificate is good for the host name that was dialled, as
@@ -166,7 +176,7 @@ func (c *Credentials) ClientTLS() *tls.Config {
 	config := c.base()
 	config.RootCAs = c.get().roots
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		return c.verifyPeer(state, x509.ExtKeyUsageServerAuth, mustBeMember)
+		return c.verifyPeer(state, x509.ExtKeyUsageServerAuth, c.mustBeMember)
 	}
 	return config
 }
@@ -178,8 +188,8 @@ func (c *Credentials) MemberClientTLS(expectMember string) *tls.Config {
 	// The host name doesn't matter here and the authority may change, so VerifyConnection does all of the verifying.
 	config.InsecureSkipVerify = true
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		return c.verifyPeer(state, x509.ExtKeyUsageServerAuth, func(peer Identity) error {
-			if err := mustBeMember(peer); err != nil {
+		return c.verifyPeer(state, x509.ExtKeyUsageServerAuth, func(peer Identity, chains [][]*x509.Certificate) error {
+			if err := c.mustBeMember(peer, chains); err != nil {
 				return err
 			}
 			if expectMember != "" && peer.Name != expectMember {
@@ -191,7 +201,10 @@ func (c *Credentials) MemberClientTLS(expectMember string) *tls.Config {
 	return config
 }
 
-func (c *Credentials) server(allow func(Identity) error) *tls.Config {
+// rule says why a verified peer is refused.
+type rule func(peer Identity, chains [][]*x509.Certificate) error
+
+func (c *Credentials) server(allow rule) *tls.Config {
 	config := c.base()
 	// The authority may change, so VerifyConnection does all of the verifying.
 	config.ClientAuth = tls.RequireAnyClientCert
@@ -216,21 +229,22 @@ func (c *Credentials) base() *tls.Config {
 	}
 }
 
-func (c *Credentials) verifyPeer(state tls.ConnectionState, usage x509.ExtKeyUsage, allow func(Identity) error) error {
+func (c *Credentials) verifyPeer(state tls.ConnectionState, usage x509.ExtKeyUsage, allow rule) error {
 	m := c.get()
-	peer, err := m.verify(slices.Clone(state.PeerCertificates), c.now(), usage)
+	peer, chains, err := m.verify(slices.Clone(state.PeerCertificates), c.now(), usage)
 	if err != nil {
 		return err
 	}
 	if peer.Site != m.identity.Site {
 		return fmt.Errorf("pki: the peer is of site %q, not %q", peer.Site, m.identity.Site)
 	}
-	return allow(peer)
+	return allow(peer, chains)
 }
 
-func mustBeMember(peer Identity) error {
+func (c *Credentials) mustBeMember(peer Identity, chains [][]*x509.Certificate) error {
 	if !peer.Member {
 		return fmt.Errorf("pki: the peer is not a member, but %s %q", peer.Role, peer.Name)
 	}
-	return nil
+	_, err := c.unrevoked(peer, chains)
+	return err
 }

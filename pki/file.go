@@ -118,17 +118,19 @@ func syncDir(dir string) error {
 	return nil
 }
 
-func readFile(file string) ([]byte, error) {
+func readFile(file string) ([]byte, error) { return readFileUpTo(file, MaxFileBytes) }
+
+func readFileUpTo(file string, limit int) ([]byte, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, fmt.Errorf("pki: %w", err)
 	}
-	content, readErr := io.ReadAll(io.LimitReader(f, MaxFileBytes+1))
+	content, readErr := io.ReadAll(io.LimitReader(f, int64(limit)+1))
 	if err := errors.Join(readErr, f.Close()); err != nil {
 		return nil, fmt.Errorf("pki: read %s: %w", file, err)
 	}
-	if len(content) > MaxFileBytes {
-		return nil, fmt.Errorf("pki: %s is larger than %d bytes", file, MaxFileBytes)
+	if len(content) > limit {
+		return nil, fmt.Errorf("pki: %s is larger than %d bytes", file, limit)
 	}
 	return content, nil
 }

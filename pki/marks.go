@@ -31,6 +31,22 @@ func MarksOf(certificate *x509.Certificate) Marks {
 	return m
 }
 
+// ReadMarks returns those of the first certificate in a file, in PEM or DER.
+func ReadMarks(file string) (Marks, error) {
+	content, err := readFile(file)
+	if err != nil {
+		return Marks{}, err
+	}
+	if all, err := x509.ParseCertificates(content); err == nil && len(all) > 0 {
+		return MarksOf(all[0]), nil
+	}
+	all, err := readCertificates(file)
+	if err != nil {
+		return Marks{}, err
+	}
+	return MarksOf(all[0]), nil
+}
+
 // signedCertificate is the outer shape of a certificate (RFC 5280 §4.1).
 type signedCertificate struct {
 	Signed, Algorithm asn1.RawValue

@@ -132,6 +132,13 @@ func (p *probe) health(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("health: %w", err)
 	}
+	// The connection is kept, and its certificate may have been revoked or have expired since.
+	if config := client.Transport.(*http.Transport).TLSClientConfig; response.TLS != nil && config != nil && config.VerifyConnection != nil {
+		if err := config.VerifyConnection(*response.TLS); err != nil {
+			client.CloseIdleConnections()
+			return fmt.Errorf("health: %w", err)
+		}
+	}
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("health: %s answered %s", p.target.HealthURL, response.Status)
 	}

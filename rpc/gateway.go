@@ -120,6 +120,7 @@ func (s *Server) openGateway() error {
 	}
 	if s.config.Credentials != nil {
 		s.http.TLSConfig = s.config.Credentials.ServerTLS()
+		s.refuseRevoked(rest)
 	}
 	return nil
 }

@@ -70,6 +70,8 @@ type connection struct {
 	inProcess bool
 	// caller is who opened any other connection, without the address.
 	caller caller
+	// tracked knows whether the caller is still acceptable; nil in dev.
+	tracked *pki.Conn
 	// expires is when the caller's certificate does, zero in dev.
 	expires time.Time
 	// frames counts the requests of a connection of the gRPC port.
@@ -82,14 +84,15 @@ func (*connection) AuthType() string { return "quorate" }
 // handshaker is the transport credentials of the gRPC server. It tells the connection inside the process, which has a type
 // of its own, from those that come over the network.
 type handshaker struct {
-	tls credentials.TransportCredentials // nil in dev
+	tls  credentials.TransportCredentials // nil in dev
+	site *pki.Credentials
 }
 
 func newHandshaker(c *pki.Credentials) *handshaker {
 	if c == nil {
 		return &handshaker{}
 	}
-	return &handshaker{tls: credentials.NewTLS(c.ServerTLS())}
+	return &handshaker{tls: credentials.NewTLS(c.ServerTLS()), site: c}
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -102,28 +105,30 @@ func (h *handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 		level := credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}
 		return raw, &connection{CommonAuthInfo: level, caller: anonymous("")}, nil
 	}
-	conn, info, err := h.tls.ServerHandshake(raw)
+	tracked := h.site.Track(raw, pki.AcceptedPublic)
+	conn, info, err := h.tls.ServerHandshake(tracked)
 	if err != nil {
 		return nil, nil, err
 	}
-	certificate, err := leaf(info)
+	chain, err := shown(info)
 	if err != nil {
 		return nil, nil, errors.Join(err, conn.Close())
 	}
-	c, err := callerOf(certificate, "")
+	c, err := callerOf(chain[0], "")
 	if err != nil {
 		return nil, nil, errors.Join(err, conn.Close())
 	}
 	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
-	return conn, &connection{CommonAuthInfo: level, caller: c, expires: certificate.NotAfter}, nil
+	_ = tracked.Secured(chain) // Each call is told of a refusal.
+	return tracked.Draining(conn), &connection{CommonAuthInfo: level, caller: c, tracked: tracked, expires: chain[0].NotAfter}, nil
 }
 
-func leaf(info credentials.AuthInfo) (*x509.Certificate, error) {
+func shown(info credentials.AuthInfo) ([]*x509.Certificate, error) {
 	verified, ok := info.(credentials.TLSInfo)
 	if !ok || len(verified.State.PeerCertificates) == 0 {
 		return nil, errors.New("rpc: the caller showed no certificate")
 	}
-	return verified.State.PeerCertificates[0], nil
+	return verified.State.PeerCertificates, nil
 }
 
 // ClientHandshake implements credentials.TransportCredentials; a server never dials.
@@ -137,7 +142,9 @@ func (h *handshaker) Info() credentials.ProtocolInfo {
 }
 
 // Clone implements credentials.TransportCredentials.
-func (h *handshaker) Clone() credentials.TransportCredentials { return &handshaker{tls: h.tls} }
+func (h *handshaker) Clone() credentials.TransportCredentials {
+	return &handshaker{tls: h.tls, site: h.site}
+}
 
 // OverrideServerName implements credentials.TransportCredentials; a server checks no server's name.
 func (h *handshaker) OverrideServerName(string) error { return nil }
@@ -164,7 +171,7 @@ func identify(ctx context.Context, now time.Time) (caller, error) {
 	}
 	who := c.caller
 	who.address = p.Addr.String()
-	return who, nil
+	return who, refusalOf(c.tracked)
 }
 
 // forwardedCaller reads what gateway.go wrote.

@@ -90,7 +90,14 @@ func (s *Server) stream(server any, raw grpc.ServerStream, info *grpc.StreamServ
 	if ctx, err = s.admit(ctx, c); err != nil {
 		return err
 	}
+	tracked := trackedOf(ctx)
+	if tracked != nil {
+		defer context.AfterFunc(tracked.Refused(), func() { cancel(refusalOf(tracked)) })()
+	}
 	err = handler(server, &checkedStream{ServerStream: raw, ctx: ctx, server: s})
+	if refusal := refusalOf(tracked); refusal != nil {
+		return refusal
+	}
 	if s.stopping.Err() != nil && raw.Context().Err() == nil {
 		// Whatever the handler made of its end, this is why.
 		return shuttingDown()

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 
+	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -14,6 +15,12 @@ type accessService struct {
 
 // RevokeAccess takes somebody's access away.
 func (a *accessService) RevokeAccess(ctx context.Context, request *quoratev1.RevokeAccessRequest) (*quoratev1.RevokeAccessResponse, error) {
+	if refusal := fsm.CheckSubject(request.GetSubject()); refusal != nil {
+		return nil, refusal
+	}
+	if err := a.server.prepareRevocation(ctx, request.GetSubject(), request.GetForce()); err != nil {
+		return nil, err
+	}
 	outcome, err := a.server.propose(ctx, request.GetRequestId(), &logv1.Command{Body: &logv1.Command_RevokeAccess{
 		RevokeAccess: &logv1.RevokeAccess{Subject: request.GetSubject(), Reason: request.GetReason()},
 	}})

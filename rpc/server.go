@@ -156,7 +156,7 @@ func (s *Server) ServeHTTP(listener net.Listener) error {
 	limited := s.httpPlaces.Listen(listener)
 	var err error
 	if s.http.TLSConfig != nil {
-		err = s.http.ServeTLS(limited, "", "")
+		err = s.http.ServeTLS(trackingListener{limited, s.config.Credentials}, "", "")
 	} else {
 		err = s.http.Serve(limited)
 	}

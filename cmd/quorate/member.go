@@ -197,7 +197,10 @@ func newMemberRemove(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return o.show(answer, func(p *printer) { p.line("member %s is removed", arguments[0]) })
+			return o.show(answer, func(p *printer) {
+				p.line("member %s is removed", arguments[0])
+				p.line("its certificate is still good; to refuse it: quorate access revoke --member %s", arguments[0])
+			})
 		})
 	}
 	return cmd

@@ -72,7 +72,7 @@ Exit codes: 0 done, 1 local error, 2 refused or failed remotely, 3 precondition 
 		newRun(o), newPartition(o), newInstance(o),
 		newAdapter(o), newDevice(o), newOrigin(o), newSource(o),
 		newAudit(o), newSnapshot(o), newRecover(o),
-		newUA(o), newPKI(o), newConfig(o), newVersion(o),
+		newUA(o), newPKI(o), newAccess(o), newConfig(o), newVersion(o),
 	)
 	return root
 }
