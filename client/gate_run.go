@@ -136,12 +136,7 @@ func (g *Gate) run(ctx context.Context) {
 
 // rest waits for a time and up to a half more, so that those who failed together don't come again together.
 func rest(ctx context.Context, pause time.Duration) {
-	timer := time.NewTimer(pause + mathrand.N(pause/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	_ = clock.Sleep(ctx, pause+mathrand.N(pause/2))
 }
 
 // fail notes why there is no newer lease.

@@ -1,4 +1,5 @@
 // Package clock has what leases rest on: how far the clocks of two machines may run apart, and a clock that goes on while its machine is suspended.
+// Sleep is the wait that ends with its context.
 package clock
 
 import "time"

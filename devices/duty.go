@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"quorate/clock"
 	"quorate/fsm"
 	"quorate/node"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -70,7 +71,7 @@ func (c *Checker) lead(l *node.Leadership) {
 			gone.stop()
 		}
 		all = current
-		if !pause(l.Context(), lookPause) {
+		if clock.Sleep(l.Context(), lookPause) != nil {
 			return
 		}
 		select {
@@ -122,7 +123,7 @@ func (w *watched) down() bool { return w.adapter().GetUnreachable() != "" }
 // check finds out whether any member reaches the adapter, and commits that if it is news.
 func (w *watched) check(ctx context.Context) {
 	err := w.checker.health(ctx, w.healthURL)
-	for failed := 1; err != nil && failed < failedChecks && !w.ncmp && !w.down() && pause(ctx, retryPause); failed++ {
+	for failed := 1; err != nil && failed < failedChecks && !w.ncmp && !w.down() && clock.Sleep(ctx, retryPause) == nil; failed++ {
 		err = w.checker.health(ctx, w.healthURL)
 	}
 	if err != nil && ctx.Err() == nil && w.reachedByAnother(ctx) {
@@ -180,15 +181,5 @@ func wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
-	}
-}
-
-// pause waits, and says whether ctx has outlasted that.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

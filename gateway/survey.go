@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"quorate/clock"
 	"quorate/gateway/source"
 	"quorate/opcua/space"
 	"quorate/opcua/wire"
@@ -290,10 +291,7 @@ func (w *walk) readTypes(ctx context.Context) {
 func (w *walk) readValues(ctx context.Context) {
 	note := func(n *peerv1.SurveyedNode, dv *ua.DataValue) { n.Values = append(n.Values, surveyedValue(dv)) }
 	w.read(ctx, ua.AttributeIDValue, note)
-	select {
-	case <-time.After(surveyPause):
-	case <-ctx.Done():
-	}
+	_ = clock.Sleep(ctx, surveyPause)
 	w.read(ctx, ua.AttributeIDValue, note)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/clock"
 	"quorate/opcua/server"
 	"quorate/opcua/space"
 	"quorate/opcua/wire"
@@ -267,10 +268,7 @@ func (v *values) follow() {
 		}
 		v.mu.Unlock()
 		routed, applied = now, trusted
-		select {
-		case <-time.After(followPause):
-		case <-v.ctx.Done():
-		}
+		_ = clock.Sleep(v.ctx, followPause)
 	}
 }
 

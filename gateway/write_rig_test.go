@@ -84,7 +84,7 @@ func (m *writeMember) hold() Hold {
 
 func newWriteRig(t testing.TB, settings *quoratev1.Source) *writeRig {
 	r := &writeRig{t: t, uri: plant.Namespace}
-	p, err := plant.Start(plant.Config{Address: fmt.Sprint("127.0.0.1:", testkit.Ports(t)+1), Still: true, Written: func(_ string, value any) ua.StatusCode {
+	p, err := plant.Start(plant.Config{Address: fmt.Sprint("127.0.0.1:", testkit.Ports(t)+1), Still: true, Written: func(_, _ string, value any) ua.StatusCode {
 		if gate := r.gate.Load(); gate != nil {
 			(*gate)()
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/clock"
 	"quorate/jepsen/nemesis"
 )
 
@@ -56,10 +57,7 @@ func (s *schedule) run(ctx context.Context) {
 					s.done(report)
 					pause = s.pause()
 				}
-				select {
-				case <-time.After(pause):
-				case <-ctx.Done():
-				}
+				_ = clock.Sleep(ctx, pause)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/clock"
 	"quorate/origins/driver"
 	"quorate/origins/drivers/faulty"
 )
@@ -181,7 +182,7 @@ type trickling struct{ driver.Driver }
 
 func (d trickling) Read(ctx context.Context, path string, want driver.Version, offset, length int64, w io.Writer) error {
 	for i := range length {
-		if err := errors.Join(pause(ctx, 29*time.Second), d.Driver.Read(ctx, path, want, offset+i, 1, w)); err != nil {
+		if err := errors.Join(clock.Sleep(ctx, 29*time.Second), d.Driver.Read(ctx, path, want, offset+i, 1, w)); err != nil {
 			return err
 		}
 	}

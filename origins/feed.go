@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"quorate/clock"
 	"quorate/origins/driver"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -88,7 +89,7 @@ func (f *feed) run(ctx context.Context) {
 				complete = f.scan(ctx, f.rel, true)
 			}
 		case <-f.wake:
-			if pause(ctx, gatherFor) == nil {
+			if clock.Sleep(ctx, gatherFor) == nil {
 				f.notified = true
 				complete = f.scanDirty(ctx) && complete
 			}

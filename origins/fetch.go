@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"quorate/clock"
 	"quorate/origins/driver"
 )
 
@@ -42,7 +43,7 @@ func (f *File) fetch(ctx context.Context, index, lastIndex int64) ([]byte, error
 		if !retry || round == len(betweenRounds) || f.info.GetStale() {
 			return nil, f.fetchFailure(route, failures)
 		}
-		if err := pause(ctx, betweenRounds[round]); err != nil {
+		if err := clock.Sleep(ctx, betweenRounds[round]); err != nil {
 			return nil, err
 		}
 	}

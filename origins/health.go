@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/clock"
 	"quorate/origins/driver"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -136,7 +137,7 @@ func (o *origin) round(suspected bool) {
 		}
 	}
 	if suspected || isFailure(err) {
-		if pause(o.ctx, confirmAfter) != nil {
+		if clock.Sleep(o.ctx, confirmAfter) != nil {
 			return
 		}
 		// Reads that failed up to now are confirmed by this check.

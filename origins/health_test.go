@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/clock"
 	"quorate/origins/driver"
 	"quorate/origins/drivers/faulty"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -93,7 +94,7 @@ func TestOrderOfTheRoute(t *testing.T) {
 		}
 		degraded := func(d time.Duration) faulty.Fault {
 			return func(ctx context.Context, _ faulty.Call) error {
-				return errors.Join(pause(ctx, d), &driver.Degraded{Why: "a disk is rebuilding"})
+				return errors.Join(clock.Sleep(ctx, d), &driver.Degraded{Why: "a disk is rebuilding"})
 			}
 		}
 		add("down-long", 1, faulty.Down)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/clock"
 	"quorate/origins/drivers/faulty"
 )
 
@@ -27,7 +28,7 @@ func TestNobodyReadsMixedBytes(t *testing.T) {
 			var whole, stale, failed atomic.Int64
 			for reader := range uint64(3) {
 				readers.Go(func() {
-					for draw := rand.New(rand.NewPCG(seed, reader)); pause(ctx, time.Duration(draw.IntN(9000))*time.Millisecond) == nil; {
+					for draw := rand.New(rand.NewPCG(seed, reader)); clock.Sleep(ctx, time.Duration(draw.IntN(9000))*time.Millisecond) == nil; {
 						switch wasStale, err := readInTwoHalves(ctx, r, size, time.Duration(draw.IntN(8000))*time.Millisecond); {
 						case err != nil:
 							failed.Add(1)
@@ -77,7 +78,7 @@ func readInTwoHalves(ctx context.Context, r *rig, size int64, between time.Durat
 			if got += int64(len(p)); bytes.Count(p, []byte{n}) != len(p) {
 				r.Errorf("a read of version %d got bytes of %d", n, p[0])
 			}
-			_ = pause(ctx, between/4)
+			_ = clock.Sleep(ctx, between/4)
 		}), offset, size/2+offset); err != nil {
 			return false, err
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/clock"
 	"quorate/origins/delta"
 	"quorate/origins/driver"
 	"quorate/origins/drivers/faulty"
@@ -119,7 +120,7 @@ func TestHedging(t *testing.T) {
 
 		cancelled := make(chan bool, 1000)
 		a.fail(only(isRead, func(ctx context.Context, _ faulty.Call) error {
-			err := pause(ctx, time.Second)
+			err := clock.Sleep(ctx, time.Second)
 			cancelled <- err != nil
 			return err
 		}))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/clock"
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -124,7 +125,7 @@ func (q *query) resolve(ctx context.Context) (choice, error) {
 	case err != nil || chosen.stale || chosen.Directory || q.want != nil:
 		return chosen, err
 	case chosen.unsettledFor() > 0:
-		if err := pause(ctx, chosen.unsettledFor()); err != nil {
+		if err := clock.Sleep(ctx, chosen.unsettledFor()); err != nil {
 			return chosen, err
 		}
 	case q.reading && chosen.Seen.Before(began) && !q.isCached(chosen.replica):
@@ -176,7 +177,7 @@ func (q *query) rounds(ctx context.Context) (choice, error) {
 			if stale.origin != nil {
 				wait = patient
 			}
-			if pause(wait, betweenRounds[round]) == nil {
+			if clock.Sleep(wait, betweenRounds[round]) == nil {
 				continue
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"quorate/clock"
 	"quorate/origins/cache"
 	"quorate/origins/driver"
 	"quorate/origins/drivers/faulty"
@@ -162,7 +163,7 @@ func only(matches func(faulty.Call) bool, fault faulty.Fault) faulty.Fault {
 func isRead(call faulty.Call) bool { return call.Op == "read" }
 
 func slow(d time.Duration) faulty.Fault {
-	return func(ctx context.Context, _ faulty.Call) error { return pause(ctx, d) }
+	return func(ctx context.Context, _ faulty.Call) error { return clock.Sleep(ctx, d) }
 }
 
 // times returns when a path was called for, counted from a time, and leaves out earlier calls.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"quorate/clock"
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 )
@@ -66,10 +67,7 @@ func (m *Manager) catchUp(ctx context.Context) bool {
 			return true
 		}
 		m.log.Debug("the state of the group is not known yet", "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryInterval):
-		}
+		_ = clock.Sleep(ctx, retryInterval)
 	}
 	return false
 }

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"quorate/clock"
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -91,7 +92,7 @@ func (m *Manager) takeTurn(ctx context.Context, generation uint64) {
 	begun, err := m.propose(ctx, beginApply(m.member, generation))
 	if err != nil {
 		m.log.Debug("the apply has not begun", "generation", generation, "error", err)
-		m.pause(ctx, retryInterval)
+		_ = clock.Sleep(ctx, retryInterval)
 		return
 	}
 	if !m.awaitRevision(ctx, begun.GetRevision()) { // This server's own level shows the lease from then on.
@@ -224,10 +225,10 @@ func (m *Manager) endApply(ctx context.Context, generation uint64, attempt uint3
 		if errors.As(err, &refused) {
 			// It has ended already: an attempt before got through without an answer, or the watchdog closed it.
 			m.log.Info("the end of the apply is not taken", "generation", generation, "error", err)
-			m.pause(ctx, retryInterval)
+			_ = clock.Sleep(ctx, retryInterval)
 			return
 		}
-		m.pause(ctx, retry)
+		_ = clock.Sleep(ctx, retry)
 	}
 }
 
@@ -250,16 +251,6 @@ func (m *Manager) handOver(ctx context.Context) {
 	}}})
 	if err != nil {
 		m.log.Debug("the roles are not swapped yet", "set", set.GetId(), "error", err)
-		m.pause(ctx, retryInterval)
-	}
-}
-
-// pause waits, or until ctx ends.
-func (m *Manager) pause(ctx context.Context, d time.Duration) {
-	alarm := time.NewTimer(d)
-	defer alarm.Stop()
-	select {
-	case <-ctx.Done():
-	case <-alarm.C:
+		_ = clock.Sleep(ctx, retryInterval)
 	}
 }

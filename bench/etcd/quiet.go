@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/bench/process"
+	"quorate/clock"
 )
 
 const (
@@ -50,9 +51,7 @@ func (b *bench) awaitQuiet(ctx context.Context, g group) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-time.After(quietLook):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, quietLook) != nil {
 			return ctx.Err()
 		}
 		after, err := usageOf(g)

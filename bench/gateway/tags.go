@@ -12,6 +12,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/bench/process"
+	"quorate/clock"
 	"quorate/opcua/session"
 )
 
@@ -55,7 +56,7 @@ func (s *site) measureTags(ctx context.Context, o options, way string) error {
 	if err != nil {
 		return err
 	}
-	if err := wait(ctx, settling); err != nil {
+	if err := clock.Sleep(ctx, settling); err != nil {
 		return err
 	}
 	before, err := cpuOf(processes)
@@ -63,7 +64,7 @@ func (s *site) measureTags(ctx context.Context, o options, way string) error {
 		return err
 	}
 	began, first := time.Now(), good.Load()
-	if err := wait(ctx, o.duration); err != nil {
+	if err := clock.Sleep(ctx, o.duration); err != nil {
 		return err
 	}
 	after, err := cpuOf(processes)
@@ -81,14 +82,6 @@ func (s *site) measureTags(ctx context.Context, o options, way string) error {
 		result(way+"_"+names[i]+"_rss", rss, "MB")
 	}
 	return nil
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }
 
 func cpuOf(processes []process.ID) (all []time.Duration, err error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/bench/client"
+	"quorate/clock"
 	"quorate/opcua/wire"
 )
 
@@ -49,10 +50,10 @@ func measureReads(ctx context.Context, s *subject, t client.Options, n int, warm
 			}
 		})
 	}
-	err = pause(ctx, warmup)
+	err = clock.Sleep(ctx, warmup)
 	cpuBefore, cpuErr := s.process.CPU()
 	began, before := time.Now(), total(counts)
-	err = errors.Join(err, cpuErr, pause(ctx, duration))
+	err = errors.Join(err, cpuErr, clock.Sleep(ctx, duration))
 	cpuAfter, cpuErr := s.process.CPU()
 	r = reads{count: float64(total(counts) - before), elapsed: time.Since(began), cpu: cpuAfter - cpuBefore}
 	stop.Store(true)
@@ -124,16 +125,4 @@ func checkRead(body []byte) error {
 		return status
 	}
 	return nil
-}
-
-// pause waits, unless ctx ends before.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/gopcua/opcua/ua"
 
 	"quorate/bench/client"
+	"quorate/clock"
 	"quorate/opcua/wire"
 )
 
@@ -98,10 +99,10 @@ func measureNotifications(ctx context.Context, s *subject, clients []*session, w
 			}
 		})
 	}
-	err = pause(ctx, time.Until(from))
+	err = clock.Sleep(ctx, time.Until(from))
 	before, cpuErr := s.process.CPU()
 	began := time.Now()
-	err = errors.Join(err, cpuErr, pause(ctx, time.Until(until)))
+	err = errors.Join(err, cpuErr, clock.Sleep(ctx, time.Until(until)))
 	after, cpuErr := s.process.CPU()
 	r.cpu = 100 * float64(after-before) / float64(time.Since(began))
 	rss, rssErr := s.process.RSS()

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"quorate/client"
+	"quorate/clock"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -191,12 +192,10 @@ func (a *Adapter) persist(ctx context.Context, what string, try func() error) er
 		if !passes(err) {
 			return fmt.Errorf("adapter %s: %s: %w", a.name, what, err)
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, retryPause) != nil {
 			return fmt.Errorf("adapter %s: %s: %w", a.name, what, errors.Join(ctx.Err(), err))
-		case <-time.After(retryPause):
-			a.options.Logger.Warn("trying again", "adapter", a.name, "what", what, "error", err)
 		}
+		a.options.Logger.Warn("trying again", "adapter", a.name, "what", what, "error", err)
 	}
 }
 

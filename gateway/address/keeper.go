@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"quorate/clock"
 )
 
 const (
@@ -222,10 +224,8 @@ func (k *Keeper) listen() error {
 func (k *Keeper) keepAnnouncing(ctx context.Context, a Address) {
 	former := k.cfg.Peers.inherit(a.Prefix.Addr())
 	for _, pause := range announcements {
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 		if _, _, ok := k.until(); !ok {
 			return

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/clock"
 	peerv1 "quorate/proto/quorate/peer/v1"
 )
 
@@ -158,10 +159,7 @@ func (p *Peers) keepTelling(ctx context.Context, holding func() (port uint16, cl
 				})
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(tellPause):
-		}
+		_ = clock.Sleep(ctx, tellPause)
 	}
 }
 

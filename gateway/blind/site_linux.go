@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/clock"
 	"quorate/gateway/testbed"
 	"quorate/gateway/testbed/lan"
 	"quorate/pki"
@@ -318,11 +319,9 @@ func await(ctx context.Context, what string, try func(context.Context) error) er
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 50*time.Millisecond) != nil {
 			return fmt.Errorf("waited in vain until %s: %w", what, cmp.Or(last, err))
-		case <-time.After(50 * time.Millisecond):
-			last = err
 		}
+		last = err
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"quorate/clock"
 	"quorate/opcua/server"
 	peerv1 "quorate/proto/quorate/peer/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -146,9 +147,7 @@ func (c *Carrier) keepCalling(ctx context.Context, peer string) {
 		} else {
 			c.cfg.Logger.Debug("subscriptions can't be mirrored to a peer", "peer", peer, "error", err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gopcua/opcua/id"
@@ -43,8 +44,9 @@ type Config struct {
 	Counters int
 	// Still leaves all tags as they are, but for what is written or Set.
 	Still bool
-	// Written is told of each write before it takes effect, and may refuse it. Nil takes all.
-	Written func(tag string, value any) ua.StatusCode
+	// Written is told of each write before it takes effect, and may refuse it. Nil takes all. It is
+	// called for one at a time, with the writer's session as HOST:PORT#NUMBER: ports are used again.
+	Written func(from, tag string, value any) ua.StatusCode
 }
 
 // Plant is a running tank line.
@@ -58,6 +60,7 @@ type Plant struct {
 	listener net.Listener
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
+	sessions atomic.Uint64
 }
 
 // Start returns a plant that listens. It has to be ended with Stop.
@@ -72,11 +75,9 @@ func Start(cfg Config) (*Plant, error) {
 	}
 	p.server, err = server.New(server.Config{
 		ApplicationURI: applicationURI, ProductURI: applicationURI, ApplicationName: "Tank line", Space: p.space,
-		Offers: []channel.SecurityOffer{{PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone}},
-		Limits: server.Limits{MaxMonitoredItems: counterClients * cfg.Counters, MaxQueuedValues: counterQueue * counterClients * cfg.Counters},
-		Authenticate: func(server.Credentials) (server.Identity, ua.StatusCode) {
-			return server.Identity{Role: server.RoleOperator}, ua.StatusOK
-		},
+		Offers:       []channel.SecurityOffer{{PolicyURI: ua.SecurityPolicyURINone, Mode: ua.MessageSecurityModeNone}},
+		Limits:       server.Limits{MaxMonitoredItems: counterClients * cfg.Counters, MaxQueuedValues: counterQueue * counterClients * cfg.Counters},
+		Authenticate: p.authenticate,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("plant: %w", err), p.listener.Close())
@@ -88,6 +89,15 @@ func Start(cfg Config) (*Plant, error) {
 		p.running.Go(func() { p.simulate(ctx) })
 	}
 	return p, nil
+}
+
+// authenticate takes everybody as one operator, unless Written has to tell sessions apart.
+func (p *Plant) authenticate(c server.Credentials) (server.Identity, ua.StatusCode) {
+	who := server.Identity{Role: server.RoleOperator}
+	if p.cfg.Written != nil {
+		who.Name = fmt.Sprint(c.RemoteAddr, "#", p.sessions.Add(1))
+	}
+	return who, ua.StatusOK
 }
 
 // URL is that of its endpoint.

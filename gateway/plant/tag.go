@@ -9,6 +9,7 @@ import (
 	"github.com/gopcua/opcua/id"
 	"github.com/gopcua/opcua/ua"
 
+	"quorate/opcua/server"
 	"quorate/opcua/space"
 )
 
@@ -81,7 +82,8 @@ func (p *Plant) addTags(edit *space.Edit, parent space.Key, prefix string, specs
 			n.AccessLevel |= space.AccessCurrentWrite
 			n.Write = func(ctx space.WriteContext, v *ua.Variant) ua.StatusCode {
 				if p.cfg.Written != nil {
-					if status := p.cfg.Written(path, v.Value()); status != ua.StatusOK {
+					who, _ := ctx.User.(server.Identity)
+					if status := p.cfg.Written(who.Name, path, v.Value()); status != ua.StatusOK {
 						return status
 					}
 				}

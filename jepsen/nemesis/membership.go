@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/clock"
 	"quorate/jepsen/wire"
 )
 
@@ -62,10 +63,7 @@ func transferStorm(ctx context.Context, w *World) (*Fault, error) {
 			if w.Group.Transfer(storm, "") == nil {
 				changes <- <-changes + 1
 			}
-			select {
-			case <-time.After(100 * time.Millisecond):
-			case <-storm.Done():
-			}
+			_ = clock.Sleep(storm, 100*time.Millisecond)
 		}
 	}()
 	return &Fault{
@@ -138,9 +136,7 @@ func (w *World) handOvers(ctx context.Context, id string) (given *atomic.Int64, 
 		for ctx.Err() == nil {
 			// What Transfer says is not asked: with late answers it often takes effect when its time is up.
 			_ = w.Group.Transfer(ctx, id)
-			select {
-			case <-time.After(lateTerm):
-			case <-ctx.Done():
+			if clock.Sleep(ctx, lateTerm) != nil {
 				return
 			}
 			led := w.Group.Leader(ctx) == id

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"quorate/client"
+	"quorate/clock"
 	"quorate/jepsen/history"
 	"quorate/jepsen/lab"
 )
@@ -83,11 +84,11 @@ type Env struct {
 	partitions []string
 	stores     *stores
 	// watcher is the watch that goes wherever it can.
-	watcher *watcher
-	fleet   *fleet
-	library *library
-	plant   *plant
-	healed  atomic.Bool
+	watcher  *watcher
+	fleet    *fleet
+	library  *library
+	register *register
+	healed   atomic.Bool
 }
 
 // Healed tells workloads that break things of their own that the last fault is over.
@@ -130,8 +131,8 @@ func (e *Env) Close() error {
 	if e.library != nil {
 		errs = append(errs, e.library.close())
 	}
-	if e.plant != nil {
-		errs = append(errs, e.plant.Close())
+	if e.register != nil {
+		errs = append(errs, e.register.Stop())
 	}
 	if e.Group != nil {
 		errs = append(errs, e.Group.Close())
@@ -201,19 +202,7 @@ func (p *pace) wait(ctx context.Context) bool {
 }
 
 // Rest waits; false means that the run is over.
-func Rest(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func Rest(ctx context.Context, d time.Duration) bool { return clock.Sleep(ctx, d) == nil }
 
 // between is a random time from least to most.
 func between(r *rand.Rand, least, most time.Duration) time.Duration {

@@ -14,9 +14,9 @@ import (
 	"github.com/gopcua/opcua/ua"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/gateway/plant"
 	"quorate/jepsen/history"
 	"quorate/jepsen/lab"
-	"quorate/jepsen/register"
 	"quorate/opcua/login"
 	"quorate/opcua/session"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -26,6 +26,8 @@ const (
 	writeShare = 0.1
 	// registerAddress is where the members find the register.
 	registerAddress = lab.ClientAddress + ":4850"
+	// registerTag is the plant's variable that the writers count up.
+	registerTag = "Line.Register"
 	// writerName and writerPassword are the login of the writers.
 	writerName, writerPassword = "writer", "counts up the register"
 	// writerLimit is how long a writer waits for an answer, and writerConnect for a session.
@@ -33,10 +35,10 @@ const (
 	writerConnect = 5 * time.Second
 )
 
-// plant is the register, and the last number that a writer has drawn for it.
-type plant struct {
-	*register.Register
-	count atomic.Uint64
+// register is the plant that has it, and the last number that a writer has drawn for it.
+type register struct {
+	*plant.Plant
+	count atomic.Int64
 }
 
 func writes() Workload {
@@ -46,17 +48,14 @@ func writes() Workload {
 // setUpWrites starts the register, makes an operator, and has all further topologies name the
 // register as their source.
 func setUpWrites(ctx context.Context, e *Env) error {
-	l, err := net.Listen("tcp", registerAddress)
+	served, err := plant.Start(plant.Config{Address: registerAddress, Still: true, Written: func(from, _ string, value any) ua.StatusCode {
+		e.Log.Mark(history.Mark{Kind: "landed", Member: e.memberAt(from), Text: from}, value)
+		return ua.StatusOK
+	}})
 	if err != nil {
 		return err
 	}
-	served, err := register.Serve(l, func(from string, value uint64) {
-		e.Log.Mark(history.Mark{Kind: "landed", Member: e.memberAt(from), Text: from}, value)
-	})
-	if err != nil {
-		return errors.Join(err, l.Close())
-	}
-	e.plant, e.shape.source = &plant{Register: served}, true
+	e.register, e.shape.source = &register{Plant: served}, true
 	hash, err := login.Hash([]byte(writerPassword))
 	if err != nil {
 		return err
@@ -147,8 +146,8 @@ func (w *writer) write(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writerLimit)
 	defer cancel()
-	value := w.env.plant.count.Add(1)
-	op := w.env.Log.Begin(history.Op{Client: w.client, Member: w.member.ID, Resource: "write", Kind: "write", Key: register.Name}, value)
+	value := w.env.register.count.Add(1)
+	op := w.env.Log.Begin(history.Op{Client: w.client, Member: w.member.ID, Resource: "write", Kind: "write", Key: registerTag}, value)
 	resp, err := session.Call[*ua.WriteResponse](ctx, w.session, &ua.WriteRequest{NodesToWrite: []*ua.WriteValue{{
 		NodeID: w.node, AttributeID: ua.AttributeIDValue, Value: &ua.DataValue{EncodingMask: ua.DataValueValue, Value: ua.MustVariant(value)},
 	}}})
@@ -186,11 +185,11 @@ func (w *writer) connect(ctx context.Context) (err error) {
 	if values[0].Value != nil {
 		uris, _ = values[0].Value.Value().([]string)
 	}
-	index := slices.Index(uris, register.Namespace)
+	index := slices.Index(uris, plant.Namespace)
 	if index < 0 {
-		return fmt.Errorf("%s has no namespace %s", w.member.ID, register.Namespace)
+		return fmt.Errorf("%s has no namespace %s", w.member.ID, plant.Namespace)
 	}
-	w.node = ua.NewStringNodeID(uint16(index), register.Name)
+	w.node = ua.NewStringNodeID(uint16(index), registerTag)
 	return nil
 }
 

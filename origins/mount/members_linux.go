@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/clock"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -66,7 +67,7 @@ func (t *tree) ask(request context.Context, path string, try attempt) syscall.Er
 	ctx, cancel := context.WithTimeout(t.ctx, t.Patience)
 	defer cancel()
 	defer context.AfterFunc(request, func() {
-		pause(ctx, signalGrace)
+		_ = clock.Sleep(ctx, signalGrace)
 		cancel()
 	})()
 	err := t.persist(ctx, try)
@@ -115,16 +116,9 @@ func (t *tree) persist(ctx context.Context, try attempt) error {
 		if unavailable != nil {
 			return unavailable
 		}
-		if pause(ctx, rest); ctx.Err() != nil {
+		if clock.Sleep(ctx, rest) != nil {
 			return err
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

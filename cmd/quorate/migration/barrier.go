@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"quorate/clock"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -35,7 +36,7 @@ func (r *run) complete(ctx context.Context) error {
 			left = remaining
 		}
 		// A moment more than what is left, since cluster time never runs fast; and never so long that the countdown stands still.
-		if !sleep(ctx, min(left+pollInterval/20, pollInterval)) {
+		if clock.Sleep(ctx, min(left+pollInterval/20, pollInterval)) != nil {
 			return errInterrupted
 		}
 		if err := r.look(ctx, StageBarrier); err != nil {

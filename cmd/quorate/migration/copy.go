@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"quorate/clock"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -83,7 +84,7 @@ func (r *run) await(ctx context.Context, stage Stage, holds func(*quoratev1.Migr
 		if holds(r.last.GetMigration()) || r.last.GetPhase() != draining {
 			return nil
 		}
-		if !sleep(ctx, pollInterval) {
+		if clock.Sleep(ctx, pollInterval) != nil {
 			return errInterrupted
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/clock"
 	logv1 "quorate/proto/quorate/log/v1"
 	"quorate/testkit"
 )
@@ -28,7 +29,7 @@ func (h *countingHook) Run(ctx context.Context, about About, _ func(string)) err
 		h.running--
 		h.g.mu.Unlock()
 	}()
-	if !sleep(ctx, time.Second) {
+	if clock.Sleep(ctx, time.Second) != nil {
 		return ctx.Err()
 	}
 	if h.fails[about.Partition] {

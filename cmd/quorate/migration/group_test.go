@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/clock"
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -269,7 +270,7 @@ func (h *scriptedHook) Run(ctx context.Context, about About, line func(string)) 
 	h.abouts = append(h.abouts, about)
 	h.mu.Unlock()
 	for _, l := range h.lines {
-		if !sleep(ctx, 500*time.Millisecond) {
+		if clock.Sleep(ctx, 500*time.Millisecond) != nil {
 			h.mu.Lock()
 			h.gone++
 			h.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/clock"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -132,7 +133,7 @@ func (r *run) cutOver(ctx context.Context) error {
 				told = true
 				r.say(StageCutover, "waits until server %s is no longer mid-apply", refusal.Facts["server"])
 			}
-			if !sleep(ctx, pollInterval) {
+			if clock.Sleep(ctx, pollInterval) != nil {
 				return errInterrupted
 			}
 		default:
@@ -208,7 +209,7 @@ func (r *run) insist(ctx context.Context, stage Stage, call func(context.Context
 			told = why
 			r.say(stage, "no answer, and so asked again: %s", why)
 		}
-		if !sleep(ctx, pause) {
+		if clock.Sleep(ctx, pause) != nil {
 			return errInterrupted
 		}
 	}
@@ -218,25 +219,13 @@ func (r *run) insist(ctx context.Context, stage Stage, call func(context.Context
 func outlive(ctx context.Context) (context.Context, func()) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		if sleep(longer, settleTime) {
+		if clock.Sleep(longer, settleTime) == nil {
 			cancel()
 		}
 	})
 	return longer, func() {
 		stop()
 		cancel()
-	}
-}
-
-// sleep waits, and returns false if the context ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }
 
