@@ -17,8 +17,12 @@ S3      := origins/testbed/versitygw
 help: ## Show this list.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | column -t -s "$$(printf '\t')"
 
+# What is shipped has the standard library of go.mod's toolchain or a later one, also where Go is
+# set to fetch none. Without a network: make build TOOLCHAIN=local.
+TOOLCHAIN ?= auto
+
 build: ## Build bin/quorate.
-	$(GO) build -trimpath -ldflags "-X main.version=$(VERSION)" -o $(BIN)/quorate ./cmd/quorate
+	GOTOOLCHAIN=$(TOOLCHAIN) $(GO) build -trimpath -ldflags "-X main.version=$(VERSION)" -o $(BIN)/quorate ./cmd/quorate
 
 dev: build ## Run three members, each in a process of its own, with the demo topology. ARGS is passed through.
 	$(BIN)/quorate dev --processes $(ARGS)
@@ -104,7 +108,7 @@ $(PINNED_VULNDB):
 
 .PHONY: vulncheck
 vulncheck: $(TOOLS)/.installed $(if $(VULNDB),,$(PINNED_VULNDB)) ## Fail on a known vulnerability that bin/quorate can reach. VULNDB=https://vuln.go.dev takes the live database.
-	$(TOOLS)/govulncheck -db $(or $(VULNDB),file://$(abspath $(PINNED_VULNDB))) -format json ./cmd/quorate >$(BIN)/vulncheck.json
+	GOTOOLCHAIN=$(TOOLCHAIN) $(TOOLS)/govulncheck -db $(or $(VULNDB),file://$(abspath $(PINNED_VULNDB))) -format json ./cmd/quorate >$(BIN)/vulncheck.json
 	$(GO) run ./testkit/vulncheck .ci/vulnerabilities <$(BIN)/vulncheck.json
 
 lint: $(TOOLS)/.installed vulncheck ## Run the linters over code and API, and look for known vulnerabilities.
