@@ -2,7 +2,9 @@ package rpc
 
 import (
 	"errors"
+	"net/http"
 	"path"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -65,6 +67,20 @@ func (s *Server) trailDenial(c *call, request any, err error) {
 		record.Object, _ = fsm.AuditSubject(message)
 	}
 	s.trail(record)
+}
+
+// trailRequest tells the trail of an HTTP request that no service has seen, if it was refused
+// because of who asked. The query is left out: it may hold anything.
+func (s *Server) trailRequest(r *http.Request, st *status.Status) {
+	if st.Code() != codes.PermissionDenied && st.Code() != codes.Unauthenticated {
+		return
+	}
+	// Without a time it names a caller whose certificate has expired, too.
+	who, _ := restCaller(r.TLS, s.config.Credentials != nil, r.RemoteAddr, time.Time{})
+	who.address = r.RemoteAddr
+	s.trail(&quoratev1.AuditRecord{
+		Actor: who.actor(), Method: "HTTP", Object: r.Method + " " + r.URL.EscapedPath(), Result: fsm.AuditRefused, Reason: reasonOf(st),
+	})
 }
 
 // trail gives a record its class, and hands it over.

@@ -50,3 +50,23 @@ func TestTheTrailIsToldWhatTheLogHasNotSeen(t *testing.T) {
 		t.Errorf("gathered %q, want %q", gathered, want)
 	}
 }
+
+func TestTheTrailIsToldOfRequestsThatReachNoService(t *testing.T) {
+	t.Parallel()
+	people, records := newSite(t), make(chan *quoratev1.AuditRecord, 8)
+	h := serve(t, Config{
+		Node: openNode(t, node.Limits{}), Credentials: people.member, Metrics: newMetrics(t),
+		Trail: func(r *quoratev1.AuditRecord) { records <- r },
+	})
+	client, base := h.httpClient(t, people.proxy)
+	get(t, client, base+metricsPath+"?token=secret")
+	get(t, client, base+"/v1/topology")
+	for _, want := range []string{"refusals proxy HTTP GET /metrics", "refusals proxy GetTopology "} {
+		if len(records) == 0 {
+			t.Fatalf("%q is missing", want)
+		}
+		if r := <-records; fmt.Sprint(r.GetClass(), " ", r.GetActor().GetRole(), " ", r.GetMethod(), " ", r.GetObject()) != want {
+			t.Errorf("got %v, want %q", r, want)
+		}
+	}
+}

@@ -51,7 +51,7 @@ func (s *Server) ownSite(gateway *runtime.ServeMux, next http.Handler) http.Hand
 			err = forbidden("a browser may change things only from this member's own page")
 		}
 		if err != nil {
-			refuseREST(gateway, w, r, err)
+			s.refuseREST(gateway, w, r, err)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -196,7 +196,7 @@ func (s *Server) rest(gateway *runtime.ServeMux) http.Handler {
 			err = checkRequestID(r)
 		}
 		if err != nil {
-			refuseREST(gateway, w, r, err)
+			s.refuseREST(gateway, w, r, err)
 			return
 		}
 		if r.ContentLength > s.config.Limits.MaxBodyBytes {
@@ -225,7 +225,7 @@ func (s *Server) identified(gateway *runtime.ServeMux, serve func(http.ResponseW
 			err = permissionDenied(who, r.Pattern, pki.RoleViewer)
 		}
 		if err != nil {
-			refuseREST(gateway, w, r, err)
+			s.refuseREST(gateway, w, r, err)
 			return
 		}
 		serve(w, r, pki.Identity{Name: who.name, Role: who.role, Member: who.member, Adapter: who.adapter})
@@ -233,8 +233,9 @@ func (s *Server) identified(gateway *runtime.ServeMux, serve func(http.ResponseW
 }
 
 // refuseREST answers with an error as the gateway does.
-func refuseREST(gateway *runtime.ServeMux, w http.ResponseWriter, r *http.Request, err error) {
+func (s *Server) refuseREST(gateway *runtime.ServeMux, w http.ResponseWriter, r *http.Request, err error) {
 	st, _ := toStatus(err)
+	s.trailRequest(r, st)
 	_, marshaler := runtime.MarshalerForRequest(gateway, r)
 	runtime.HTTPError(r.Context(), gateway, marshaler, w, r, st.Err())
 }

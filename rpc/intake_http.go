@@ -90,7 +90,7 @@ func (s *Server) counted(gateway *runtime.ServeMux, next http.Handler) http.Hand
 				if r.ProtoMajor == 1 {
 					w.Header().Set("Connection", "close")
 				}
-				refuseREST(gateway, w, r, err)
+				s.refuseREST(gateway, w, r, err)
 				return
 			}
 			r = withBody(r, body)

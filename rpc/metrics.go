@@ -77,7 +77,7 @@ func (s *Server) scrape(gateway *runtime.ServeMux) http.Handler {
 			err = mayScrape(who)
 		}
 		if err != nil {
-			refuseREST(gateway, w, r, err)
+			s.refuseREST(gateway, w, r, err)
 			return
 		}
 		metrics.ServeHTTP(w, r)

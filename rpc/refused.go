@@ -69,7 +69,7 @@ func (s *Server) refuseRevoked(gateway *runtime.ServeMux) {
 		}
 		if refusal != nil {
 			secured(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				refuseREST(gateway, w, r, refusalOf(tracked))
+				s.refuseREST(gateway, w, r, refusalOf(tracked))
 			})).ServeHTTP(w, r)
 			return
 		}
