@@ -89,7 +89,7 @@ func (o Owner) Give(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer root.Close()
+	defer func() { _ = root.Close() }()
 	if info, err := root.Stat("."); err != nil || ownerOf(info).user != 0 {
 		return err
 	}
