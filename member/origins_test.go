@@ -115,12 +115,12 @@ func stopMember(t *testing.T, m *Member) {
 	}
 }
 
+// It runs alone: the search for chunks has a time limit, and is slow under the race detector.
 func TestOriginOfOneMemberIsReadAtAnother(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	all := devSettings(t, 3, "origins.directories="+dir)
 	members := openAll(t, all...)
-	data := make([]byte, 100<<20)
+	data := make([]byte, 40<<20)
 	_, _ = rand.Read(data)
 	writeFile(t, dir+"/image", data)
 	writeFile(t, dir+"/recipe", []byte("flour"))
@@ -147,7 +147,7 @@ func TestOriginOfOneMemberIsReadAtAnother(t *testing.T) {
 	data = slices.Insert(data, 10<<20+17, bytes.Repeat([]byte{'x'}, 1<<10)...)
 	writeFile(t, dir+"/image", data)
 	second := read() - first
-	if t.Logf("fetched %d bytes, and %d after the insertion", first, second); first < 100<<20 || second == 0 || second >= 10<<20 {
+	if t.Logf("fetched %d bytes, and %d after the insertion", first, second); first < 40<<20 || second == 0 || second >= first/10 {
 		t.Error("want the whole file, and then less than a tenth")
 	}
 
