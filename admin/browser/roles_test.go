@@ -209,7 +209,7 @@ func TestRolesAreThoseOfTheCertificate(t *testing.T) {
 		}
 		// Nor does a page of another site get an administrator's browser to do it.
 		for _, headers := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Origin", "https://elsewhere.example"}} {
-			if answer := g.do(pki.RoleAdministrator, http.MethodPost, path, form, headers...); answer.code != http.StatusForbidden || strings.Contains(answer.body, "PERMISSION_DENIED") {
+			if answer := g.do(pki.RoleAdministrator, http.MethodPost, path, form, headers...); answer.code != http.StatusForbidden || !strings.Contains(answer.body, "own page") {
 				t.Errorf("%s by another site: %d\n%s", path, answer.code, answer.body)
 			}
 		}
