@@ -21,11 +21,16 @@ type listener struct {
 
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if !l.table.turnsAway(conn) {
+			return &Conn{Conn: conn, Place: l.table.Admit(conn)}, nil
+		}
+		_ = conn.Close()
 	}
-	return &Conn{Conn: conn, Place: l.table.Admit(conn)}, nil
 }
 
 // Conn is a connection that gives its place back when it is closed.

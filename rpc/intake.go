@@ -56,6 +56,8 @@ type share struct {
 	ring request
 	// large is how many of those count as bytes in flight.
 	large int
+	// paid is when the debt for its ended requests is over.
+	paid time.Time
 }
 
 // request is the intake's record of one call. The intake's mutex guards it.
@@ -206,6 +208,7 @@ func (in *intake) close(r *request) {
 func (in *intake) end(r *request, why excess) {
 	in.ended[why]++
 	r.refusal = in.refusals[why]
+	r.charge()
 	in.close(r)
 	r.source.cut()
 }

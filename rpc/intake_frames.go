@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/credentials"
@@ -57,6 +59,8 @@ type frames struct {
 	intake *intake
 	// calls are by their stream; the intake's mutex guards the map.
 	calls map[uint32]*grpcRequest
+	// paced says that the next frame waits for its caller's debt.
+	paced atomic.Bool
 
 	// These belong to the goroutine that reads.
 	in         *bufio.Reader
@@ -100,6 +104,12 @@ func (f *frames) next() error {
 	if err != nil {
 		return err
 	}
+	if f.paced.Swap(false) {
+		f.intake.mu.Lock()
+		pause := f.intake.pause(f.holder)
+		f.intake.mu.Unlock()
+		time.Sleep(pause)
+	}
 	// Not at the handshake: dev has none, and one that says nothing is a stranger there too.
 	if !f.identified {
 		if f.identified = f.place.Identify(f.holder); !f.identified {
@@ -134,6 +144,9 @@ func (f *frames) arrive(data []byte) {
 	if r := f.calls[f.stream]; r != nil {
 		f.intake.grow(&r.request, len(data), r.messages.add(data, f.overhead))
 		r.settle()
+		if r.counted() > 0 {
+			f.paced.Store(true)
+		}
 	}
 	f.overhead = 0
 }

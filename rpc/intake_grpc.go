@@ -73,6 +73,7 @@ func openCall(ctx context.Context, info *tap.Info) (context.Context, error) {
 // cut answers the call with its refusal, which also wakes the goroutine that waits for the rest.
 func (r *grpcRequest) cut() {
 	delete(r.frames.calls, r.stream)
+	r.frames.paced.Store(true)
 	// gRPC has no other way to give a status to a call that is being read: ending its context would
 	// say CANCELLED, which tells a caller neither why nor that he may try again.
 	switch transport := r.transport.(type) {

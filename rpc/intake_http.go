@@ -144,7 +144,12 @@ func (h *httpRequest) receive(in *intake, place *places.Place, holder string, he
 			if h.refusal != nil {
 				h.err = h.refusal
 			}
+			var pause time.Duration
+			if h.err == nil && h.counted() > 0 {
+				pause = in.pause(holder)
+			}
 			in.mu.Unlock()
+			time.Sleep(pause)
 		}
 		h.pieces = append(h.pieces, piece[:filled])
 	}

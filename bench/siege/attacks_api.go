@@ -35,7 +35,11 @@ func httpPort(a *attacker) string { return a.HTTP }
 
 func dialAPI(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(attackerAddress)}}
-	return dialer.DialContext(ctx, network, address)
+	c, err := dialer.DialContext(ctx, network, address)
+	if err == nil {
+		_ = c.(*net.TCPConn).SetLinger(0) // Or the ports run out.
+	}
+	return c, err
 }
 
 // holding keeps a connection on which it says nothing but a greeting, until the member needs the place.
@@ -64,14 +68,15 @@ var almostAll = sync.OnceValue(func() []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, requestBytes), make([]byte, requestBytes-1)...)
 })
 
-// stall is the end of a body that never comes. Whoever gets to it has made a round.
+// stall is the end of a body that never comes. Whoever gets to it has made a round, as has
+// he whom the member stops before.
 type stall struct {
-	a      *attacker
+	round  func()
 	closed context.Context
 }
 
 func (s stall) Read([]byte) (int, error) {
-	s.a.rounds.Add(1)
+	s.round()
 	<-s.closed.Done()
 	return 0, s.closed.Err()
 }
@@ -98,7 +103,8 @@ func begin(ctx context.Context, a *attacker, transport http.RoundTripper, path, 
 	if contentType == grpcType {
 		address = a.GRPC
 	}
-	body := stalledBody{io.MultiReader(bytes.NewReader(beginning), stall{a, closed}), cancel}
+	round := sync.OnceFunc(func() { a.rounds.Add(1) })
+	body := stalledBody{io.MultiReader(bytes.NewReader(beginning), stall{round, closed}), cancel}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+path, body)
 	if err != nil {
 		return err
@@ -108,6 +114,7 @@ func begin(ctx context.Context, a *attacker, transport http.RoundTripper, path, 
 	if err != nil {
 		return err
 	}
+	round()
 	return errors.Join(errEnded, response.Body.Close())
 }
 
