@@ -1,63 +1,107 @@
 package places
 
 import (
-	"errors"
 	"net"
+	"sync"
+	"time"
 )
 
-// MaxStrangerBytes is how much is read from a stranger. A handshake with a long chain of
-// certificates takes a quarter of it; TLS alone would keep four times as much.
-const MaxStrangerBytes = 64 << 10
+// Setting up thousands of connections at once would take the processors from those who are served.
+// So those of an address that has a crowd already stand in line, and others pass them.
+const (
+	crowd        = 256
+	crowdPause   = 500 * time.Microsecond
+	crowdWaiting = 8192
+)
 
-var errStrangerBytes = errors.New("places: the connection sent too much without showing an identity")
+// crowded says whether the address of a new connection has a crowd.
+func (t *Table) crowded(conn net.Conn) bool {
+	host := hostOf(conn.RemoteAddr())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.addresses[host]
+	return h != nil && h.known+h.strangers.Len() >= crowd
+}
 
 // Listen returns a listener that never stops accepting. Its connections are of type *Conn.
-func (t *Table) Listen(inner net.Listener) net.Listener { return &listener{inner, t} }
+func (t *Table) Listen(inner net.Listener) net.Listener {
+	l := &listener{Listener: inner, table: t, next: make(chan accepted), line: make(chan net.Conn, crowdWaiting), closed: make(chan struct{})}
+	l.running.Go(l.receive)
+	l.running.Go(l.letIn)
+	return l
+}
 
 type listener struct {
 	net.Listener
-	table *Table
+	table   *Table
+	next    chan accepted
+	line    chan net.Conn
+	closed  chan struct{}
+	closing sync.Once
+	running sync.WaitGroup
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
 }
 
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case a := <-l.next:
+		if a.err != nil {
+			return nil, a.err
+		}
+		return &Conn{Conn: a.conn, Place: l.table.Admit(a.conn)}, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (l *listener) Close() error {
+	l.closing.Do(func() { close(l.closed) })
+	err := l.Listener.Close()
+	l.running.Wait()
+	return err
+}
+
+// pass hands something to Accept, and reports whether the listener is still open.
+func (l *listener) pass(a accepted) bool {
+	select {
+	case l.next <- a:
+		return true
+	case <-l.closed:
+		if a.conn != nil {
+			_ = a.conn.Close()
+		}
+		return false
+	}
+}
+
+func (l *listener) receive() {
+	defer close(l.line)
 	for {
 		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
+		if err != nil || !l.table.crowded(conn) {
+			if !l.pass(accepted{conn, err}) {
+				return
+			}
+			continue
 		}
-		if !l.table.turnsAway(conn) {
-			return &Conn{Conn: conn, Place: l.table.Admit(conn)}, nil
+		select {
+		case l.line <- conn:
+		default:
+			_ = conn.Close()
 		}
-		_ = conn.Close()
 	}
 }
 
-// Conn is a connection that gives its place back when it is closed.
-type Conn struct {
-	net.Conn
-	*Place
-	read int // as a stranger
-}
-
-// Read implements net.Conn.
-func (c *Conn) Read(b []byte) (int, error) {
-	if c.identified.Load() {
-		return c.Conn.Read(b)
+func (l *listener) letIn() {
+	for conn := range l.line {
+		if l.pass(accepted{conn: conn}) {
+			time.Sleep(crowdPause)
+		}
 	}
-	if c.read >= MaxStrangerBytes {
-		c.table.mu.Lock()
-		c.table.expel(c.Place, StrangerBytes)
-		c.table.mu.Unlock()
-		return 0, errors.Join(errStrangerBytes, c.Conn.Close())
-	}
-	n, err := c.Conn.Read(b)
-	c.read += n
-	return n, err
-}
-
-// Close implements net.Conn.
-func (c *Conn) Close() error {
-	c.Leave()
-	return c.Conn.Close()
 }

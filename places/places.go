@@ -12,7 +12,6 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // Spare is how many strangers there may be when connections with an identity hold all places:
@@ -66,7 +65,6 @@ type holder struct {
 	name      string
 	known     int
 	strangers list.List // of *Place, oldest first
-	paid      time.Time // when the debt of an address is over
 }
 
 // Place is that of one connection.
@@ -249,7 +247,6 @@ func (p *Place) Leave() {
 func (t *Table) expel(p *Place, reason Reason) {
 	if p.inTable != nil {
 		t.closed[reason]++
-		p.address.charge()
 	}
 	t.remove(p)
 }

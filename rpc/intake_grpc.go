@@ -67,6 +67,10 @@ func openCall(ctx context.Context, info *tap.Info) (context.Context, error) {
 	f.calls[r.stream] = r
 	f.intake.open(&r.request, f.holder)
 	f.intake.grow(&r.request, 0, headers)
+	if r.share != nil && r.share.incomplete > manyIncomplete && len(f.calls) > manyCalls {
+		r.charge()
+		f.paced.Store(true)
+	}
 	return r, nil
 }
 

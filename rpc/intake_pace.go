@@ -10,9 +10,12 @@ const (
 	smallRequestDebt = time.Millisecond
 	freeDebt         = 500 * time.Millisecond
 	maxPause         = 2 * time.Second
+	// A call that begins while its caller has manyIncomplete, on a connection with manyCalls, costs
+	// as one that is ended.
+	manyIncomplete, manyCalls = 1024, 64
 )
 
-// charge adds a request that is being ended to its caller's debt. The mutex is held.
+// charge adds a request to its caller's debt. The mutex is held.
 func (r *request) charge() {
 	cost, now := smallRequestDebt, time.Now()
 	if r.counted() > 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"time"
 
 	"github.com/gopcua/opcua/ua"
 
@@ -19,6 +20,8 @@ type attack struct {
 	short   bool // in the short form too
 	workers int
 	work    func(context.Context, *attacker) error
+	// least is how long it takes to reach the member's limit, where that is long.
+	least time.Duration
 }
 
 const (
@@ -27,6 +30,8 @@ const (
 	hundreds = 400
 	// crowd is how many connections one address may hold, and some more.
 	crowd = 1_250
+	// filling is how long a member takes to let in a throng, and some more.
+	filling = 8 * time.Second
 )
 
 // attacks are those known to bring OPC UA servers down, and those that cost a server most. First
@@ -73,11 +78,11 @@ var attacks = []attack{
 	{name: apiPrefix + "unfinished_streams", workers: hundreds, work: unfinished(quoratev1.GateService_StreamGates_FullMethodName, grpcType)},
 	{name: apiPrefix + "unfinished_rest", short: true, workers: hundreds, work: unfinished("/v1/topology:plan", "application/json")},
 	{name: apiPrefix + "unfinished_forms", workers: hundreds, work: unfinished("/ui/", formType)},
-	{name: apiPrefix + "many_incomplete", workers: 10, work: manyIncomplete},
-	{name: apiPrefix + "silent_grpc", workers: throng, work: holding(grpcPort, "")},
-	{name: apiPrefix + "silent_http", workers: throng, work: holding(httpPort, "")},
-	{name: apiPrefix + "idle_grpc", workers: throng, work: holding(grpcPort, grpcGreeting)},
-	{name: apiPrefix + "idle_http", workers: throng, work: holding(httpPort, httpGreeting)},
+	{name: apiPrefix + "many_incomplete", least: filling, workers: 10, work: manyIncomplete},
+	{name: apiPrefix + "silent_grpc", least: filling, workers: throng, work: holding(grpcPort, "")},
+	{name: apiPrefix + "silent_http", least: filling, workers: throng, work: holding(httpPort, "")},
+	{name: apiPrefix + "idle_grpc", least: filling, workers: throng, work: holding(grpcPort, grpcGreeting)},
+	{name: apiPrefix + "idle_http", least: filling, workers: throng, work: holding(httpPort, httpGreeting)},
 }
 
 // idle holds a connection, which the server gives to somebody else when it needs the place.

@@ -117,7 +117,7 @@ func run(ctx context.Context, o options) (err error) {
 			if !strings.HasPrefix(role, o.role) {
 				continue
 			}
-			out, list, err := s.attack(ctx, a.name, role, o.duration, o.control, (*outcome).broken)
+			out, list, err := s.attack(ctx, a.name, role, max(o.duration, a.least), o.control, (*outcome).broken)
 			if err != nil {
 				return err
 			}
