@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"quorate/fsm"
 	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -165,7 +166,7 @@ func auditCells(r *quoratev1.AuditRecord) []cell {
 		who += " (unproven)"
 	}
 	result := cell{r.GetResult(), good}
-	if r.GetResult() != "accepted" {
+	if r.GetResult() != fsm.AuditAccepted {
 		result.colour = bad
 	}
 	if r.GetCount() > 1 {
