@@ -1,12 +1,9 @@
 package devgroup
 
 import (
-	"errors"
-	"fmt"
+	"maps"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 )
@@ -61,23 +58,28 @@ func NewWire(listen, target string, processes func() map[string]int) (*Wire, err
 // break at once.
 func (w *Wire) Cut(from func(from string) bool) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.cut = from
-	for l := range w.open {
+	open := slices.Collect(maps.Keys(w.open))
+	w.mu.Unlock()
+	for _, l := range open {
 		if w.refuses(l.near) {
 			l.close()
 		}
 	}
 }
 
-// refuses tells whether a connection is cut. Whose it is takes a look at the system, which a wire that is whole does not need.
+// refuses tells whether a connection is cut. Whose it is takes a look at the system, which a wire that is whole does not need. The look is taken
+// without the mutex: who is cut off connects again and again, and would stop the wire for all others.
 func (w *Wire) refuses(near net.Conn) bool {
-	if w.closed || w.cut == nil {
-		return w.closed
+	w.mu.Lock()
+	cut := w.cut
+	w.mu.Unlock()
+	if cut == nil {
+		return false
 	}
 	// Where the other end is gone, what it had sent must not get through a cut either.
 	owner, err := ownerOf(near, w.processes())
-	return err != nil || w.cut(owner)
+	return err != nil || cut(owner)
 }
 
 // Delay lets everything that the target says arrive later by that time.
@@ -141,6 +143,9 @@ func (w *Wire) carry(near net.Conn) {
 		return
 	}
 	defer w.leave(l)
+	if w.refuses(near) { // A cut from now on finds it among the open ones.
+		return
+	}
 	var both sync.WaitGroup
 	both.Go(func() { defer l.close(); w.pump(to, near, false) })
 	both.Go(func() { defer l.close(); w.pump(near, to, true) })
@@ -150,7 +155,7 @@ func (w *Wire) carry(near net.Conn) {
 func (w *Wire) enter(l *connection) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.refuses(l.near) {
+	if w.closed {
 		return false
 	}
 	w.open[l] = struct{}{}
@@ -204,66 +209,4 @@ func (w *Wire) pump(to, from net.Conn, delayed bool) {
 	}
 	close(pieces)
 	<-done
-}
-
-// ownerOf returns which of some processes has the other end of a connection from this machine, empty if none has (man 5 proc).
-func ownerOf(c net.Conn, processes map[string]int) (string, error) {
-	// The table of sockets is read in pieces, and misses rows when other sockets close meanwhile.
-	const readings = 3
-	var inode string
-	var err error
-	for range readings {
-		if inode, err = inodeOf(portOf(c.RemoteAddr()), portOf(c.LocalAddr())); err == nil {
-			break
-		}
-	}
-	if err != nil {
-		return "", err
-	}
-	for name, pid := range processes {
-		if has(pid, inode) {
-			return name, nil
-		}
-	}
-	return "", nil
-}
-
-func portOf(a net.Addr) int {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		return tcp.Port
-	}
-	return 0
-}
-
-// inodeOf is the inode of the socket that is connected from one port to another. It takes both:
-// connections to different ports can come from the same one.
-func inodeOf(from, to int) (string, error) {
-	table, err := os.ReadFile("/proc/net/tcp")
-	if err != nil {
-		return "", err
-	}
-	local, remote := fmt.Sprintf(":%04X", from), fmt.Sprintf(":%04X", to)
-	for line := range strings.Lines(string(table)) {
-		fields := strings.Fields(line)
-		// Column 1 is the local address, 2 the remote one, 3 the state, which is 01 for a connection
-		// that is established, and 9 the inode.
-		if len(fields) > 9 && strings.HasSuffix(fields[1], local) && strings.HasSuffix(fields[2], remote) && fields[3] == "01" && fields[9] != "0" {
-			return fields[9], nil
-		}
-	}
-	return "", errors.New("no such socket")
-}
-
-func has(pid int, inode string) bool {
-	folder := fmt.Sprintf("/proc/%d/fd", pid)
-	entries, err := os.ReadDir(folder)
-	if err != nil {
-		return false
-	}
-	for _, e := range entries {
-		if link, err := os.Readlink(filepath.Join(folder, e.Name())); err == nil && link == "socket:["+inode+"]" {
-			return true
-		}
-	}
-	return false
 }
