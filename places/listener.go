@@ -7,10 +7,12 @@ import (
 )
 
 // Setting up thousands of connections at once would take the processors from those who are served.
-// So those of an address that has a crowd already stand in line, and others pass them.
+// So those of an address that has a crowd already stand in line, and others pass them. While its
+// connections only push out each other, which could go on for ever, the line moves more slowly.
 const (
 	crowd        = 256
 	crowdPause   = 500 * time.Microsecond
+	replacePause = 10 * time.Millisecond
 	crowdWaiting = 8192
 )
 
@@ -21,6 +23,18 @@ func (t *Table) crowded(conn net.Conn) bool {
 	defer t.mu.Unlock()
 	h := t.addresses[host]
 	return h != nil && h.known+h.strangers.Len() >= crowd
+}
+
+// pauseAfter returns how long the line stands still after a connection has left it.
+func (t *Table) pauseAfter(conn net.Conn) time.Duration {
+	host := hostOf(conn.RemoteAddr())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.addresses[host]; h != nil && h.pushedOut {
+		h.pushedOut = false
+		return replacePause
+	}
+	return crowdPause
 }
 
 // Listen returns a listener that never stops accepting. Its connections are of type *Conn.
@@ -101,7 +115,7 @@ func (l *listener) receive() {
 func (l *listener) letIn() {
 	for conn := range l.line {
 		if l.pass(accepted{conn: conn}) {
-			time.Sleep(crowdPause)
+			time.Sleep(l.table.pauseAfter(conn))
 		}
 	}
 }

@@ -60,3 +60,29 @@ func TestACrowdStandsInLineAndOthersPassIt(t *testing.T) {
 		}
 	})
 }
+
+func TestACrowdThatPushesOutItselfComesSlowly(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		const room, more = 2 * crowd, 100
+		inner := arrivals{lines: make(chan net.Conn, 1)}
+		l := NewTable(Limits{Strangers: room}).Listen(inner)
+		defer l.Close()
+		letIn := func(n int) time.Duration {
+			began := time.Now()
+			for range n {
+				inner.lines <- &line{from: "1"}
+				if _, err := l.Accept(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return time.Since(began)
+		}
+		if took := letIn(room); took > room*crowdPause {
+			t.Errorf("while there was room, %d came in %v", room, took)
+		}
+		// The line may move on before Accept has pushed somebody out: then the next one waits for that.
+		if took := letIn(more); took < (more/2-1)*replacePause {
+			t.Errorf("%d replaced as many in %v", more, took)
+		}
+	})
+}

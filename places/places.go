@@ -65,6 +65,8 @@ type holder struct {
 	name      string
 	known     int
 	strangers list.List // of *Place, oldest first
+	// pushedOut says that an address has lost a connection to a limit, and has not waited for it yet.
+	pushedOut bool
 }
 
 // Place is that of one connection.
@@ -247,6 +249,7 @@ func (p *Place) Leave() {
 func (t *Table) expel(p *Place, reason Reason) {
 	if p.inTable != nil {
 		t.closed[reason]++
+		p.address.pushedOut = true
 	}
 	t.remove(p)
 }
