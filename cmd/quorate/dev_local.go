@@ -31,7 +31,7 @@ func (g *localGroup) failed() <-chan error { return g.failures }
 func (g *localGroup) settled() {}
 
 func (g *localGroup) start() error {
-	setGCPercent()
+	paceCollector()
 	for _, m := range g.plan.members {
 		log, err := os.OpenFile(m.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"os"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -30,7 +29,7 @@ over and leaves. The second one ends it at once.`,
 			if err != nil {
 				return err
 			}
-			setGCPercent()
+			paceCollector()
 			s.SetGuard(guardCommand)
 			running, err := member.Open(s, buildVersion(), member.NewLogger(s, o.std.err))
 			if err != nil {
@@ -42,13 +41,4 @@ over and leaves. The second one ends it at once.`,
 	addConfigFlag(cmd, &file)
 	addSetFlag(cmd, &set)
 	return cmd
-}
-
-// memberGCPercent is GOGC for a process that runs members, unless that is set (docs/decisions/0018).
-const memberGCPercent = 300
-
-func setGCPercent() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(memberGCPercent)
-	}
 }
