@@ -121,7 +121,7 @@ func newReader(ctx context.Context, endpoint string) (*reader, error) {
 }
 
 // steadily reads until ctx ends. Each read counts from when it was due: one that has to wait for the one before it waits all the same.
-func steadily(ctx context.Context, read func() error) (l latencies, err error) {
+func steadily(ctx context.Context, every time.Duration, read func() error) (l latencies, err error) {
 	due := time.Now()
 	for ctx.Err() == nil {
 		if wait := time.Until(due); wait > 0 {
@@ -131,7 +131,7 @@ func steadily(ctx context.Context, read func() error) (l latencies, err error) {
 			return l, fmt.Errorf("the reader: %w", err)
 		}
 		l.all = append(l.all, time.Since(due))
-		due = due.Add(readEvery)
+		due = due.Add(every)
 	}
 	slices.Sort(l.all)
 	return l, nil
@@ -174,10 +174,7 @@ func (n *newcomers) run(ctx context.Context, once func(context.Context) error) {
 		} else {
 			n.all = append(n.all, time.Since(began))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(newcomerEvery):
-		}
+		pause(ctx, newcomerEvery)
 	}
 	slices.Sort(n.all)
 }
@@ -236,8 +233,8 @@ func (s *siege) observe(ctx context.Context, v *victim, d time.Duration, api boo
 	if api {
 		all.Go(func() { o.api, apiErr = v.callers.observe(ctx) })
 	}
-	all.Go(func() { o.reads, readErr = steadily(ctx, v.reader.read) })
-	all.Go(func() { o.reference, referenceErr = steadily(ctx, s.reference.read) })
+	all.Go(func() { o.reads, readErr = steadily(ctx, readEvery, v.reader.read) })
+	all.Go(func() { o.reference, referenceErr = steadily(ctx, readEvery, s.reference.read) })
 	all.Go(func() { o.plain.run(ctx, plainVisit(v.OPCUA)) })
 	all.Go(func() { o.secure.run(ctx, secureVisit(v.OPCUA, s.trusted, v.certificate)) })
 	all.Go(func() { o.beats, beatErr = s.watch.run(ctx, s.leading.member) })

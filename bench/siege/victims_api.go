@@ -7,12 +7,17 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"quorate/devgroup"
 	quoratev1 "quorate/proto/quorate/v1"
 )
+
+// callEvery is well above the 2 ms that a linearizable read at a follower takes on two shared
+// cores: a caller who can't keep his own pace measures his backlog, with or without an attack.
+const callEvery = 10 * time.Millisecond
 
 // callers are a gRPC and an HTTP caller of one member, each with a connection of its own.
 type callers struct {
@@ -79,8 +84,8 @@ func (c *callers) observe(ctx context.Context) (*observedAPI, error) {
 	o := new(observedAPI)
 	var all sync.WaitGroup
 	var callErr, probeErr error
-	all.Go(func() { o.calls, callErr = steadily(ctx, func() error { return c.call(ctx) }) })
-	all.Go(func() { o.probes, probeErr = steadily(ctx, func() error { return c.probe(ctx) }) })
+	all.Go(func() { o.calls, callErr = steadily(ctx, callEvery, func() error { return c.call(ctx) }) })
+	all.Go(func() { o.probes, probeErr = steadily(ctx, callEvery, func() error { return c.probe(ctx) }) })
 	all.Go(func() { o.visitors.run(ctx, c.visit) })
 	all.Wait()
 	return o, errors.Join(callErr, probeErr)
