@@ -3,7 +3,10 @@ package fsm
 import "time"
 
 // CommandVersion is the highest command set that this package can apply (see State.CommandVersion).
-const CommandVersion = AccessVersion
+const CommandVersion = AlarmVersion
+
+// AlarmVersion is the command version that brought alarms and the record of silences.
+const AlarmVersion = 10
 
 // AccessVersion is the command version that brought revocations, the audit trail and the quotas of
 // instances.
