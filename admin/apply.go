@@ -42,7 +42,7 @@ func planResume(ctx context.Context, r *reader) (plan, error) {
 	}
 	p := plan{Title: fmt.Sprintf("Resume the roll-out of generation %d", v.Generation), Template: "redundancy.resume", Data: v, Back: setPath(v.Set)}
 	if v.Stopped {
-		p.Button = "Resume"
+		p.Button, p.Command = "Resume", commandLine("apply", "resume", v.Set)
 	}
 	return p, nil
 }

@@ -52,6 +52,8 @@ type plan struct {
 	Ask string
 	// Wide marks a plan that needs a wide dialog.
 	Wide bool
+	// Command is the command line that does the same, made by commandLine. It is shown wherever there is a Button.
+	Command string
 }
 
 // order is a form that was posted.

@@ -116,7 +116,10 @@ func planTransfer(ctx context.Context, r *reader) (plan, error) {
 			view.Servers = append(view.Servers, m)
 		}
 	}
-	return plan{Title: "Transfer leadership to " + to, Template: "member.transfer", Data: view, Button: "Make " + to + " the leader", Back: root + memberPath}, nil
+	return plan{
+		Title: "Transfer leadership to " + to, Template: "member.transfer", Data: view, Button: "Make " + to + " the leader", Back: root + memberPath,
+		Command: commandLine("member", "transfer", to),
+	}, nil
 }
 
 // makeTransfer needs no request id: to hand over to the member that leads already changes nothing.

@@ -14,7 +14,9 @@ import (
 var originCheckChange = change{
 	pattern: originPath + "/check", method: quoratev1.FileService_CheckOrigins_FullMethodName,
 	plan: func(context.Context, *reader) (plan, error) {
-		return plan{Title: "Check all origins now", Template: "origin.check", Button: "Check now", Back: root + originPath}, nil
+		return plan{
+			Title: "Check all origins now", Template: "origin.check", Button: "Check now", Back: root + originPath, Command: commandLine("origin", "check"),
+		}, nil
 	},
 	make: makeOriginCheck,
 }
@@ -98,8 +100,9 @@ func planOriginEnabled(ctx context.Context, r *reader) (plan, error) {
 		}
 	}
 	p := plan{Title: "Disable origin " + id, Template: "origin.switch", Data: view, Danger: !enable, Back: root + originPath}
+	p.Command = commandLine("origin", "disable", id)
 	if enable {
-		p.Title = "Enable origin " + id
+		p.Title, p.Command = "Enable origin "+id, commandLine("origin", "enable", id)
 	}
 	if !view.Declared {
 		p.Button = p.Title
