@@ -100,7 +100,7 @@ var arrows = []struct {
 	{"opcua/client", []string{"opcua/appcert", "opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/endpoint", []string{"proto", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "opcua"}, "rpc, opcua and admin do not import each other"},
 	{"rpc", []string{"proto", "loopback", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "places"}, "rpc, opcua and admin do not import each other"},
-	{"admin", []string{"proto", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
+	{"admin", []string{"proto", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
 	{"admin/browser", []string{"proto", "devgroup", "pki"}, "browser tests know members by their public APIs only"},
 	{"devgroup", []string{"proto"}, "it knows members by their public APIs and processes alone"},
 	{"jepsen/wire", nil, "it knows packets"},
@@ -145,6 +145,7 @@ var arrows = []struct {
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},
 	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/blind", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
 	{"bench/gateway", []string{"clock", "proto", "devgroup", "bench/process", "opcua/session", "gateway/plant", "gateway/blind"}, "it knows members by their public APIs only"},
+	{"advice", []string{"proto"}, "it judges an overview, so that the page, the command line and alarms say the same"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
