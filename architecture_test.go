@@ -99,8 +99,8 @@ var arrows = []struct {
 	{"opcua/interop", []string{"proto", "devgroup", "pki"}, "interop tests know members by their public APIs only"},
 	{"opcua/client", []string{"opcua/appcert", "opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/endpoint", []string{"proto", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "opcua"}, "rpc, opcua and admin do not import each other"},
-	{"rpc", []string{"proto", "loopback", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "places"}, "rpc, opcua and admin do not import each other"},
-	{"admin", []string{"proto", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
+	{"rpc", []string{"proto", "story", "loopback", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "places"}, "rpc, opcua and admin do not import each other"},
+	{"admin", []string{"proto", "story", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
 	{"admin/browser", []string{"proto", "devgroup", "pki"}, "browser tests know members by their public APIs only"},
 	{"devgroup", []string{"proto"}, "it knows members by their public APIs and processes alone"},
 	{"jepsen/wire", nil, "it knows packets"},
@@ -146,10 +146,11 @@ var arrows = []struct {
 	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/blind", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
 	{"bench/gateway", []string{"clock", "proto", "devgroup", "bench/process", "opcua/session", "gateway/plant", "gateway/blind"}, "it knows members by their public APIs only"},
 	{"advice", []string{"proto"}, "it judges an overview, so that the page, the command line and alarms say the same"},
+	{"story", []string{"proto"}, "it words the public API, for the page and the command line alike"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
-		"cmd", []string{"owner", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
+		"cmd", []string{"owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",
 	},
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/story"
 )
 
 const (
@@ -18,8 +19,6 @@ const (
 	afterDevice = "after"
 	// listedDevices is how many devices a page has.
 	listedDevices = 50
-	// namedDevices is how many of the devices that were removed together the timeline names.
-	namedDevices = 5
 	// devicePause is the least time between two renderings of a live page of devices: a search may
 	// look at a million.
 	devicePause = 500 * time.Millisecond
@@ -182,33 +181,11 @@ func levelCounts(c *quoratev1.LevelCounts, adapter string) (list []levelCount) {
 }
 
 func newAdapterView(a *quoratev1.Adapter) adapterView {
-	v := adapterView{Adapter: a, Path: devicesURL(a.GetName(), ""), Levels: levelCounts(a.GetDevices(), a.GetName()), State: word{"unknown", toneUnknown}}
-	switch a.GetState() {
-	case quoratev1.AdapterState_ADAPTER_STATE_AVAILABLE:
-		if v.State = (word{"available", toneGood}); a.GetSuspect() {
-			v.State = word{"suspect", toneWarn}
-		}
-	case quoratev1.AdapterState_ADAPTER_STATE_UNAVAILABLE:
-		v.State = word{"unavailable", toneBad}
-	case quoratev1.AdapterState_ADAPTER_STATE_PLANNED:
-		v.State = word{"planned", toneOff}
+	state := story.Adapter(a)
+	return adapterView{
+		Adapter: a, Path: devicesURL(a.GetName(), ""), Levels: levelCounts(a.GetDevices(), a.GetName()),
+		State: word{state.Text, tone(state.Tone)}, Notes: state.Notes,
 	}
-	if reason := a.GetAbsence().GetReason(); reason != "" {
-		v.Notes = append(v.Notes, reason)
-	}
-	if a.GetUnreachable() != "" {
-		v.Notes = append(v.Notes, a.GetUnreachable())
-	}
-	if a.GetSilent() {
-		v.Notes = append(v.Notes, "has stopped confirming its devices")
-	}
-	if a.GetRegistration().GetOpen() {
-		v.Notes = append(v.Notes, fmt.Sprintf("registration %d is open", a.GetRegistration().GetNumber()))
-	}
-	if a.GetAudit().GetWanted() {
-		v.Notes = append(v.Notes, fmt.Sprintf("audit %d is wanted (%s)", a.GetAudit().GetNumber(), a.GetAudit().GetCause()))
-	}
-	return v
 }
 
 // adapterAlarm is the one alarm that stands for all devices of an adapter. An adapter that is
@@ -229,25 +206,4 @@ func adapterAlarm(a *quoratev1.Adapter) (alert, bool) {
 		}, true
 	}
 	return alert{}, false
-}
-
-func (v *eventView) tellAdapter(c *quoratev1.AdapterChange) {
-	a := newAdapterView(c.GetAdapter())
-	v.Text, v.Tone, v.Notes = "adapter "+a.GetName()+": "+c.GetChange(), a.State.Tone, a.Notes
-	if c.GetChange() == "removed" {
-		v.Tone, v.Notes = toneOff, nil
-	}
-}
-
-func (v *eventView) tellDevicesRemoved(c *quoratev1.DevicesRemoved) {
-	ids := c.GetIds()
-	v.Tone, v.Text = toneOff, fmt.Sprintf("%s devices removed from adapter %s", count(uint64(len(ids))), c.GetAdapter())
-	if len(ids) == 1 {
-		v.Text = "1 device removed from adapter " + c.GetAdapter()
-	}
-	named := strings.Join(ids[:min(len(ids), namedDevices)], ", ")
-	if len(ids) > namedDevices {
-		named += ", …"
-	}
-	v.note(named)
 }

@@ -3,12 +3,13 @@ package admin
 import (
 	"fmt"
 	"html/template"
-	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"quorate/story"
 )
 
 // functions are what templates can call. None of them returns HTML that holds anything of what somebody typed.
@@ -56,10 +57,12 @@ type instant time.Time
 // AsTime implements moment.
 func (i instant) AsTime() time.Time { return time.Time(i) }
 
-// digestDigits are as many digits of a digest as tell two topologies apart to a person; the command line shows as many.
-const digestDigits = 12
-
-func short(digest string) string { return digest[:min(len(digest), digestDigits)] }
+// The page writes these as events are told.
+var (
+	short = story.Short
+	lasts = story.Lasts
+	count = story.Count
+)
 
 // took writes a duration with as many digits as mean something.
 func took(d time.Duration) string {
@@ -73,31 +76,6 @@ func took(d time.Duration) string {
 	default:
 		return d.Round(time.Second).String()
 	}
-}
-
-// lasts writes a duration that somebody set: in full, and as short as that can be.
-func lasts(d time.Duration) string {
-	switch {
-	case d%time.Second != 0 && d < time.Second:
-		return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', -1, 64) + " ms"
-	case d < 2*time.Minute:
-		return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) + " s"
-	case d%time.Hour == 0:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	case d%time.Minute == 0:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	default:
-		return d.String()
-	}
-}
-
-// count writes a number with its thousands apart.
-func count(n uint64) string {
-	text := strconv.FormatUint(n, 10)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
 }
 
 // size writes a number of bytes in the largest unit that fits, as the command line does.

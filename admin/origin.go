@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -220,23 +219,4 @@ func conflictViews(members []*quoratev1.MemberOrigins) (list []conflictView) {
 	}
 	slices.SortStableFunc(list, func(a, b conflictView) int { return strings.Compare(a.GetPath(), b.GetPath()) })
 	return list
-}
-
-func (v *eventView) tellOrigin(c *quoratev1.OriginChange) {
-	o := c.GetOrigin()
-	v.Text, v.Tone = "origin "+o.GetId()+" "+c.GetChange(), toneStandby
-	switch c.GetChange() {
-	case "registered", "enabled":
-		v.Tone = toneGood
-	case "disabled", "unregistered":
-		v.Tone = toneOff
-	}
-	v.note(fmt.Sprintf("%s at %s, priority %d, for the role %s", o.GetType(), o.GetPlace(), o.GetPriority(), o.GetRole()))
-}
-
-func (v *eventView) tellPin(p *quoratev1.Pin) {
-	v.Text, v.Tone = p.GetPath()+" pinned to "+short(p.GetSha256()), toneStandby
-	if p.GetSha256() == "" {
-		v.Text, v.Tone = p.GetPath()+" is no longer pinned", toneOff
-	}
 }

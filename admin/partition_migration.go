@@ -1,12 +1,11 @@
 package admin
 
 import (
-	"fmt"
-	"math/bits"
 	"slices"
 	"time"
 
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/story"
 )
 
 // migrationView is a migration.
@@ -77,28 +76,11 @@ func (r *partitionReader) migration(p *quoratev1.Partition) *migrationView {
 }
 
 func newProgress(c *quoratev1.CopyProgress) progress {
-	p := progress{CopyProgress: c, Known: c != nil}
+	p := progress{CopyProgress: c, Known: c != nil, Percent: story.Percent(c)}
 	if c == nil {
 		p.CopyProgress = &quoratev1.CopyProgress{}
 	}
-	if total := c.GetTotal(); total > 0 {
-		// Rounded down: what is not all is not 100 %.
-		high, low := bits.Mul64(min(c.GetDone(), total), 100)
-		percent, _ := bits.Div64(high, low, total)
-		p.Percent = fmt.Sprintf("%d %%", percent)
-	}
 	return p
-}
-
-// text says how far it is.
-func (p progress) text() string {
-	switch {
-	case !p.Known:
-		return "not reported"
-	case p.GetTotal() == 0:
-		return count(p.GetDone())
-	}
-	return fmt.Sprintf("%s: %s of %s", p.Percent, count(p.GetDone()), count(p.GetTotal()))
 }
 
 func newVerification(m *quoratev1.Migration) word {

@@ -17,6 +17,7 @@ import (
 
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/story"
 	"quorate/testkit"
 )
 
@@ -424,7 +425,7 @@ func TestTimesAndNumbersAreWritten(t *testing.T) {
 		nil: "not reported", {Done: 5}: "5", {Done: 999, Total: 1000}: "99 %: 999 of 1,000", {Done: 1000, Total: 1000}: "100 %: 1,000 of 1,000",
 		{Done: 1<<64 - 2, Total: 1<<64 - 1}: "99 %: 18,446,744,073,709,551,614 of 18,446,744,073,709,551,615",
 	} {
-		if got := newProgress(copied).text(); got != want {
+		if got := story.Copied(copied); got != want {
 			t.Errorf("%v is %q, want %q", copied, got, want)
 		}
 	}
