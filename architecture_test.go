@@ -77,6 +77,7 @@ var arrows = []struct {
 	{"clock", nil, "it is a leaf, so that who grants a lease and who holds it go by one margin"},
 	{"owner", nil, "it knows whose files are"},
 	{"pki", []string{"owner"}, "it knows certificates and their files, and everyone may use it"},
+	{"glossary", nil, "it knows words, so that the page and the command line explain them alike"},
 	{"loopback", nil, "it is a leaf, so that settings and listeners mean the same by it"},
 	{"places", nil, "it is a leaf, so that all ports of the group share their places by one rule"},
 	{"testkit", nil, "the tests of every package use it"},
@@ -100,7 +101,7 @@ var arrows = []struct {
 	{"opcua/client", []string{"opcua/appcert", "opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/endpoint", []string{"proto", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "opcua"}, "rpc, opcua and admin do not import each other"},
 	{"rpc", []string{"proto", "story", "loopback", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "places"}, "rpc, opcua and admin do not import each other"},
-	{"admin", []string{"proto", "story", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
+	{"admin", []string{"glossary", "proto", "story", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
 	{"admin/browser", []string{"proto", "devgroup", "pki"}, "browser tests know members by their public APIs only"},
 	{"devgroup", []string{"proto"}, "it knows members by their public APIs and processes alone"},
 	{"jepsen/wire", nil, "it knows packets"},
@@ -150,7 +151,7 @@ var arrows = []struct {
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
-		"cmd", []string{"owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
+		"cmd", []string{"glossary", "owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",
 	},
 }

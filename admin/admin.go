@@ -123,6 +123,8 @@ func New(config Config) (*Server, error) {
 	s := &Server{config: config, mux: http.NewServeMux(), outcomes: newOutcomes(config.Limits.MaxOutcomes)}
 	s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
 	s.mux.HandleFunc("GET "+staticPath+"{file}", s.static)
+	s.mux.HandleFunc("GET "+root+wordsPath, s.showWords)
+	s.mux.HandleFunc("GET "+root+wordsPath+"/{word}", s.showWord)
 	for _, section := range sections {
 		for _, screen := range section.screens {
 			s.mux.HandleFunc("GET "+root+screen.pattern, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, screen) })

@@ -22,6 +22,9 @@ var functions = template.FuncMap{
 	"count": count,
 	"size":  size,
 	"lasts": func(d *durationpb.Duration) string { return lasts(d.AsDuration()) },
+	// explain links a word, a band or a reason of a level to its meaning.
+	"explain":  explain,
+	"commands": commands,
 	// partitionURL and placementURL are where these are looked at.
 	"partitionURL": partitionURL,
 	"placementURL": placementURL,

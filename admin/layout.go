@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/glossary"
 	"quorate/pki"
 )
 
@@ -134,6 +135,14 @@ func (s *Server) layout(r *http.Request, title string) *layout {
 // fill puts a rendering where it belongs. Its parts come out of templates, which have escaped what is in them.
 func (l *layout) fill(page rendering) {
 	l.Status, l.Alerts, l.Main = template.HTML(page.parts[0].html), template.HTML(page.parts[1].html), template.HTML(page.main())
+}
+
+// Words are those of the glossary that the page uses.
+func (l *layout) Words() []glossary.Entry {
+	if l.Confirmation != nil {
+		return wordsIn(l.Confirmation.Body)
+	}
+	return wordsIn(l.Status, l.Alerts, l.Main)
 }
 
 // inDialog tells whether the answer goes into a dialog of a page that is open, and not into a page of its own.

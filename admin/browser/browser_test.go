@@ -77,6 +77,8 @@ func startBrowser(t *testing.T) context.Context {
 type tab struct {
 	t   *testing.T
 	ctx context.Context
+	// clicks are what was clicked on, for tookAtMost.
+	clicks []string
 
 	mu       sync.Mutex
 	problems []string

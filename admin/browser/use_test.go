@@ -19,6 +19,7 @@ func stamp(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMi
 // click clicks on an element, as soon as it is there to be clicked on.
 func (b *tab) click(selector string) {
 	b.t.Helper()
+	b.clicks = append(b.clicks, selector)
 	b.do(chromedp.Click(chromedp.CSS(selector), chromedp.NodeVisible))
 }
 

@@ -110,7 +110,7 @@
   const openDialog = (dialog) => { if (!dialog.open) dialog.showModal(); };
   document.addEventListener("htmx:after:swap", (event) => {
     const target = event.detail?.ctx?.target;
-    if (target?.id === "dialog" && target.childElementCount > 0) openDialog(target);
+    if (target?.tagName === "DIALOG" && target.childElementCount > 0) openDialog(target);
     tellTimes();
     hearCluster();
     tellBarriers();
