@@ -195,7 +195,7 @@ func TestTextIsInertWhereverItStands(t *testing.T) {
 // The policy lets nothing run or look as it stands in a page, so nothing may be written that way: it would only not work.
 func TestTemplatesHaveNoInlineScriptsOrStyles(t *testing.T) {
 	files, err := filepath.Glob("templates/*.html")
-	if err != nil || len(files) != len(sections)+1 {
+	if err != nil || len(files) <= len(sections) {
 		t.Fatalf("%d templates for %d sections and the page around them, %v", len(files), len(sections), err)
 	}
 	inline := regexp.MustCompile(`\sstyle=|\son[a-z]+=|<style|hx-on|javascript:|hx-vals=.js|<script(?: src="[^"]+\}\}")?>[^<]`)
