@@ -123,6 +123,7 @@ var arrows = []struct {
 	{"bench/siege", []string{"proto", "devgroup", "bench/client", "bench/process", "opcua/wire"}, "it knows members by what they say on the wire, and by their public APIs"},
 	{"cmd/quorate/migration", []string{"proto", "clock"}, "it drives migrations through the partition service alone, and knows no terminal, connection or process"},
 	{"devices", []string{"proto", "clock", "fsm", "node", "telemetry"}, "the leader's checks of adapters are a duty that is handed to node"},
+	{"silence", []string{"proto", "fsm", "node"}, "recording who stopped answering is a duty that is handed to node"},
 	{"outbox", []string{"proto", "clock", "fsm", "node", "telemetry"}, "delivering changes of devices is a duty that is handed to node"},
 	{"ncmp", []string{"proto", "pki"}, "it translates NCMP's interfaces into calls of the services"},
 	{"bench/devices", []string{"proto", "devgroup", "bench/process", "client", "fsm"}, "it knows members by their public APIs, and measures the heap of a state in this process"},
@@ -149,7 +150,7 @@ var arrows = []struct {
 	{"advice", []string{"proto"}, "it judges an overview, so that the page, the command line and alarms say the same"},
 	{"story", []string{"proto"}, "it words the public API, for the page and the command line alike"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
-	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
+	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "silence", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
 		"cmd", []string{"glossary", "owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",

@@ -120,20 +120,19 @@ func (s *State) LevelChanges(server string, limit int) []*quoratev1.LevelChange 
 	for _, m := range s.Members() {
 		all = append(all, s.levels.of(m.GetId(), limit)...)
 	}
-	slices.SortStableFunc(all, func(a, b *quoratev1.LevelChange) int {
-		return cmp.Or(
-			cmp.Compare(b.GetAt().GetSeconds(), a.GetAt().GetSeconds()),
-			cmp.Compare(b.GetAt().GetNanos(), a.GetAt().GetNanos()),
-		)
-	})
+	slices.SortStableFunc(all, func(a, b *quoratev1.LevelChange) int { return compareTimes(b.GetAt(), a.GetAt()) })
 	return all[:min(len(all), max(limit, 0))]
 }
 
 // of returns at most limit changes of one server, newest first.
 func (l *levels) of(server string, limit int) []*quoratev1.LevelChange {
-	var found []*quoratev1.LevelChange
+	return newestOf(&l.changes, server, limit)
+}
+
+// newestOf returns at most limit of a server's numbered records, newest first.
+func newestOf[M any](records *tree.Map[levelKey, M], server string, limit int) (found []M) {
 	// No server has a name that continues another's with a zero byte, so what is before this key is the server's own.
-	for key, c := range l.changes.Before(levelKey{server: server + "\x00"}) {
+	for key, c := range records.Before(levelKey{server: server + "\x00"}) {
 		if key.server != server || len(found) >= limit {
 			break
 		}

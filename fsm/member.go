@@ -128,6 +128,7 @@ func (a *application) dropMember(id string) {
 	a.withdrawMaintenance(id)
 	a.leases.forgetEnded(id)
 	a.levels.forget(id)
+	a.silences.forget(id)
 }
 
 // dropDeparted forgets the departed members that the current topology no longer names.
@@ -222,7 +223,8 @@ func (s *State) DescribeMember(m *quoratev1.Member) {
 		m.GrpcAddress, m.HttpAddress, m.OpcuaUrl, m.AdoptedGeneration = r.GetGrpcAddress(), r.GetHttpAddress(), r.GetOpcuaUrl(), r.GetAdoptedGeneration()
 		m.CommandVersion = r.GetCommandVersion()
 		if !m.GetReachable() {
-			m.Version = r.GetVersion()
+			silence, _ := s.Silent(m.GetId())
+			m.Version, m.SilentSince = r.GetVersion(), silence.GetSince()
 		}
 	}
 	if set, server, ok := s.Server(m.GetId()); ok {

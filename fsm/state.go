@@ -33,6 +33,7 @@ var resources = []resource{
 	namespaceResource,
 	revocationResource,
 	auditResource,
+	silenceResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -47,6 +48,7 @@ type State struct {
 	servings    servings
 	rollouts    rollouts
 	levels      levels
+	silences    silences
 	partitions  partitions
 	instances   instances
 	group       group

@@ -37,6 +37,7 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/redundancy"
 	"quorate/rpc"
+	"quorate/silence"
 	"quorate/telemetry"
 )
 
@@ -118,6 +119,8 @@ type parts struct {
 	allowed *devices.Allowed
 	tunnels *gateway.Tunnels
 	health  redundancy.HealthRule
+	// silences records who stopped answering, while this member leads.
+	silences *silence.Recorder
 }
 
 func (p *parts) close() error {
@@ -350,6 +353,7 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 	if err := errors.Join(p.addAdapterChecks(&cfg), p.addOutbox(&cfg)); err != nil {
 		return nil, err
 	}
+	p.silences = silence.Install(&cfg, filepath.Join(cfg.DataDir, "contact"))
 	opened, err := leases.Open(cfg)
 	if err != nil {
 		return nil, err

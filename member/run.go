@@ -15,6 +15,7 @@ func (m *Member) start(p *parts) {
 	m.stopManager, m.stopAudits = cancel, m.audits.start()
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.tellLevels(ctx) })
+	m.running.Go(func() { p.silences.Run(ctx, m.node.Node) })
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.running.Go(func() { m.revocations.follow(ctx) })
 	m.running.Go(func() { m.revocations.catchUp(ctx) })

@@ -34,10 +34,16 @@ func (h *heartbeats) beat(id raft.ServerID) {
 	h.last[id] = now
 }
 
-// heard says whether a member answered within this time.
-func (h *heartbeats) heard(id raft.ServerID, within time.Duration) bool {
+// lastBeat returns the clock's reading at a member's last answer.
+func (h *heartbeats) lastBeat(id raft.ServerID) (at time.Duration, ever bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	last, ever := h.last[id]
+	at, ever = h.last[id]
+	return at, ever
+}
+
+// heard says whether a member answered within this time.
+func (h *heartbeats) heard(id raft.ServerID, within time.Duration) bool {
+	last, ever := h.lastBeat(id)
 	return ever && h.elapsed()-last <= within
 }

@@ -37,6 +37,16 @@ func (l *Leadership) Context() context.Context { return l.ctx }
 // leader granted began before.
 func (l *Leadership) Opened() time.Duration { return l.start }
 
+// Heard returns the reading of Config.Clock at which a member last answered a heartbeat; false means
+// that it has not since the term was opened. The leader always hears itself.
+func (l *Leadership) Heard(id string) (time.Duration, bool) {
+	if id == l.n.cfg.ID {
+		return l.n.cfg.Clock.Elapsed(), true
+	}
+	at, ever := l.n.heartbeats.lastBeat(raft.ServerID(id))
+	return at, ever && at >= l.start
+}
+
 // now is the leader's reading of cluster time.
 func (l *Leadership) now() time.Duration { return l.base + l.n.cfg.Clock.Elapsed() - l.start }
 

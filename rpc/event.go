@@ -168,7 +168,7 @@ func liesBefore(event *quoratev1.Event, request *quoratev1.ListEventsRequest) bo
 
 // concerns tells whether an event is about a set and a server; each may be empty, for all.
 func concerns(state *fsm.State, event *quoratev1.Event, set, server string) bool {
-	if set == "" && server == "" {
+	if set == "" && server == "" || event.GetQuorumBack() != nil {
 		return true
 	}
 	inSet, servers := placeOf(event)
@@ -210,6 +210,10 @@ func placeOf(event *quoratev1.Event) (sets, servers []string) {
 		return nil, []string{body.MaintenanceChanged.GetServer()}
 	case *quoratev1.Event_MemberChanged:
 		return nil, []string{body.MemberChanged.GetId()}
+	case *quoratev1.Event_MemberSilent:
+		return nil, []string{body.MemberSilent.GetMember()}
+	case *quoratev1.Event_MemberBack:
+		return nil, []string{body.MemberBack.GetMember()}
 	case *quoratev1.Event_GenerationAdopted:
 		return nil, []string{body.GenerationAdopted.GetMember()}
 	case *quoratev1.Event_RolloutChanged:

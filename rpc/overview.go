@@ -48,6 +48,9 @@ func (o *overviewService) GetOverview(ctx context.Context, request *quoratev1.Ge
 	if request.GetSet() != "" && len(servers) == 0 {
 		return nil, noSet(request.GetSet())
 	}
+	if request.GetSet() != "" {
+		addSilences(answer, state, servers, int(request.GetLevelChanges()))
+	}
 	wanted := func(server string) bool { return request.GetSet() == "" || servers[server] }
 	o.addRecords(answer, state, wanted)
 	if limit := o.server.config.Limits.MaxListedLeases; len(answer.Leases) > limit {

@@ -10,7 +10,7 @@ import (
 
 // resourceOfKind says which resource a kind of event belongs to, where it isn't the first word of
 // its name.
-var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition", "devices_removed": "device", "pin_changed": "origin"}
+var resourceOfKind = map[string]string{"generation_adopted": "topology", "rollout_changed": "apply", "lease_begun": "apply", "lease_ended": "apply", "lease_abandoned": "apply", "partitions_created": "partition", "devices_removed": "device", "pin_changed": "origin", "quorum_back": "member"}
 
 // Kinds are all kinds of events in the order of the protocol, each with its resource: a kind
 // that is new there is known here.

@@ -64,6 +64,12 @@ func Tell(e *quoratev1.Event) Line {
 		v.Set, v.Server, v.Text = body.ServingReleased.GetSet(), body.ServingReleased.GetServer(), "gave up the right to Healthy levels"
 	case *quoratev1.Event_LevelChanged:
 		v.tellLevel(body.LevelChanged)
+	case *quoratev1.Event_MemberSilent:
+		v.tellSilence(body.MemberSilent, e.GetWallTime())
+	case *quoratev1.Event_MemberBack:
+		v.tellBack(body.MemberBack)
+	case *quoratev1.Event_QuorumBack:
+		v.tellBack(body.QuorumBack)
 	case *quoratev1.Event_AdapterChanged:
 		v.tellAdapter(body.AdapterChanged)
 	case *quoratev1.Event_DevicesRemoved:

@@ -60,6 +60,9 @@ type Event struct {
 	//	*Event_TrustChanged
 	//	*Event_SourceDrifted
 	//	*Event_AccessChanged
+	//	*Event_MemberSilent
+	//	*Event_MemberBack
+	//	*Event_QuorumBack
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -349,6 +352,33 @@ func (x *Event) GetAccessChanged() *AccessChange {
 	return nil
 }
 
+func (x *Event) GetMemberSilent() *Silence {
+	if x != nil {
+		if x, ok := x.Body.(*Event_MemberSilent); ok {
+			return x.MemberSilent
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetMemberBack() *Silence {
+	if x != nil {
+		if x, ok := x.Body.(*Event_MemberBack); ok {
+			return x.MemberBack
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetQuorumBack() *Silence {
+	if x != nil {
+		if x, ok := x.Body.(*Event_QuorumBack); ok {
+			return x.QuorumBack
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -444,6 +474,19 @@ type Event_AccessChanged struct {
 	AccessChanged *AccessChange `protobuf:"bytes,80,opt,name=access_changed,json=accessChanged,proto3,oneof"`
 }
 
+type Event_MemberSilent struct {
+	MemberSilent *Silence `protobuf:"bytes,100,opt,name=member_silent,json=memberSilent,proto3,oneof"`
+}
+
+type Event_MemberBack struct {
+	MemberBack *Silence `protobuf:"bytes,101,opt,name=member_back,json=memberBack,proto3,oneof"`
+}
+
+type Event_QuorumBack struct {
+	// A time without a quorum can be told only when it is over.
+	QuorumBack *Silence `protobuf:"bytes,102,opt,name=quorum_back,json=quorumBack,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -487,6 +530,12 @@ func (*Event_TrustChanged) isEvent_Body() {}
 func (*Event_SourceDrifted) isEvent_Body() {}
 
 func (*Event_AccessChanged) isEvent_Body() {}
+
+func (*Event_MemberSilent) isEvent_Body() {}
+
+func (*Event_MemberBack) isEvent_Body() {}
+
+func (*Event_QuorumBack) isEvent_Body() {}
 
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
@@ -894,7 +943,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\x98\x0e\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xc4\x0f\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -931,7 +980,12 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"pinChanged\x12>\n" +
 	"\rtrust_changed\x18< \x01(\v2\x17.quorate.v1.TrustChangeH\x00R\ftrustChanged\x12@\n" +
 	"\x0esource_drifted\x18F \x01(\v2\x17.quorate.v1.SourceDriftH\x00R\rsourceDrifted\x12A\n" +
-	"\x0eaccess_changed\x18P \x01(\v2\x18.quorate.v1.AccessChangeH\x00R\raccessChangedB\x06\n" +
+	"\x0eaccess_changed\x18P \x01(\v2\x18.quorate.v1.AccessChangeH\x00R\raccessChanged\x12:\n" +
+	"\rmember_silent\x18d \x01(\v2\x13.quorate.v1.SilenceH\x00R\fmemberSilent\x126\n" +
+	"\vmember_back\x18e \x01(\v2\x13.quorate.v1.SilenceH\x00R\n" +
+	"memberBack\x126\n" +
+	"\vquorum_back\x18f \x01(\v2\x13.quorate.v1.SilenceH\x00R\n" +
+	"quorumBackB\x06\n" +
 	"\x04body\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -1011,8 +1065,9 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*TrustChange)(nil),           // 24: quorate.v1.TrustChange
 	(*SourceDrift)(nil),           // 25: quorate.v1.SourceDrift
 	(*AccessChange)(nil),          // 26: quorate.v1.AccessChange
-	(*ResponseHeader)(nil),        // 27: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 28: quorate.v1.ReadOptions
+	(*Silence)(nil),               // 27: quorate.v1.Silence
+	(*ResponseHeader)(nil),        // 28: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 29: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -1040,20 +1095,23 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	24, // 22: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
 	25, // 23: quorate.v1.Event.source_drifted:type_name -> quorate.v1.SourceDrift
 	26, // 24: quorate.v1.Event.access_changed:type_name -> quorate.v1.AccessChange
-	27, // 25: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 26: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	28, // 27: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	27, // 28: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 29: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 30: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 31: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 32: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 33: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	32, // [32:34] is the sub-list for method output_type
-	30, // [30:32] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	27, // 25: quorate.v1.Event.member_silent:type_name -> quorate.v1.Silence
+	27, // 26: quorate.v1.Event.member_back:type_name -> quorate.v1.Silence
+	27, // 27: quorate.v1.Event.quorum_back:type_name -> quorate.v1.Silence
+	28, // 28: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 29: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	29, // 30: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	28, // 31: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 32: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	3,  // 33: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	5,  // 34: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	4,  // 35: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	6,  // 36: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	35, // [35:37] is the sub-list for method output_type
+	33, // [33:35] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1074,6 +1132,7 @@ func file_quorate_v1_event_proto_init() {
 	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
+	file_quorate_v1_silence_proto_init()
 	file_quorate_v1_source_proto_init()
 	file_quorate_v1_topology_proto_init()
 	file_quorate_v1_trust_proto_init()
@@ -1100,6 +1159,9 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_TrustChanged)(nil),
 		(*Event_SourceDrifted)(nil),
 		(*Event_AccessChanged)(nil),
+		(*Event_MemberSilent)(nil),
+		(*Event_MemberBack)(nil),
+		(*Event_QuorumBack)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

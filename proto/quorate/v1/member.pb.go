@@ -186,7 +186,9 @@ type Member struct {
 	// Its latest handshakes with other members, where they failed for a certificate.
 	Refusals []*HandshakeRefusal `protobuf:"bytes,41,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// For people: why it and other members refuse each other; empty if they don't. It may answer even so.
-	Refused       string `protobuf:"bytes,42,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused string `protobuf:"bytes,42,opt,name=refused,proto3" json:"refused,omitempty"`
+	// When the leader heard it last, if it is not reachable and the group has recorded its silence: that takes a quorum, and a few seconds.
+	SilentSince   *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +452,13 @@ func (x *Member) GetRefused() string {
 		return x.Refused
 	}
 	return ""
+}
+
+func (x *Member) GetSilentSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SilentSince
+	}
+	return nil
 }
 
 // MemberCertificate is a certificate whose end would stop a member.
@@ -1458,7 +1467,8 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xdf\t\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\x9e\n" +
+	"\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\bsuffrage\x18\x02 \x01(\x0e2\x14.quorate.v1.SuffrageR\bsuffrage\x12\x16\n" +
@@ -1494,7 +1504,8 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\x0eknown_revision\x18\x1e \x01(\x04R\rknownRevision\x12A\n" +
 	"\fcertificates\x18( \x03(\v2\x1d.quorate.v1.MemberCertificateR\fcertificates\x128\n" +
 	"\brefusals\x18) \x03(\v2\x1c.quorate.v1.HandshakeRefusalR\brefusals\x12\x18\n" +
-	"\arefused\x18* \x01(\tR\arefusedB\x10\n" +
+	"\arefused\x18* \x01(\tR\arefused\x12=\n" +
+	"\fsilent_since\x18< \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSinceB\x10\n" +
 	"\x0e_service_level\"\xd4\x01\n" +
 	"\x11MemberCertificate\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12\x18\n" +
@@ -1634,38 +1645,39 @@ var file_quorate_v1_member_proto_depIdxs = []int32{
 	1,  // 4: quorate.v1.Member.data_state:type_name -> quorate.v1.DataState
 	3,  // 5: quorate.v1.Member.certificates:type_name -> quorate.v1.MemberCertificate
 	4,  // 6: quorate.v1.Member.refusals:type_name -> quorate.v1.HandshakeRefusal
-	22, // 7: quorate.v1.MemberCertificate.not_after:type_name -> google.protobuf.Timestamp
-	21, // 8: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
-	23, // 9: quorate.v1.ListMembersRequest.read:type_name -> quorate.v1.ReadOptions
-	24, // 10: quorate.v1.ListMembersResponse.header:type_name -> quorate.v1.ResponseHeader
-	2,  // 11: quorate.v1.ListMembersResponse.members:type_name -> quorate.v1.Member
-	24, // 12: quorate.v1.TransferLeadershipResponse.header:type_name -> quorate.v1.ResponseHeader
-	24, // 13: quorate.v1.AddLearnerResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 14: quorate.v1.AddLearnerResponse.suffrage:type_name -> quorate.v1.Suffrage
-	24, // 15: quorate.v1.PromoteMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	24, // 16: quorate.v1.RemoveMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	24, // 17: quorate.v1.ReplaceMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	20, // 18: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
-	24, // 19: quorate.v1.InitGroupResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 20: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
-	8,  // 21: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
-	18, // 22: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
-	16, // 23: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
-	10, // 24: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
-	12, // 25: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
-	14, // 26: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
-	7,  // 27: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
-	9,  // 28: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
-	19, // 29: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
-	17, // 30: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
-	11, // 31: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
-	13, // 32: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
-	15, // 33: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
-	27, // [27:34] is the sub-list for method output_type
-	20, // [20:27] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	22, // 7: quorate.v1.Member.silent_since:type_name -> google.protobuf.Timestamp
+	22, // 8: quorate.v1.MemberCertificate.not_after:type_name -> google.protobuf.Timestamp
+	21, // 9: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
+	23, // 10: quorate.v1.ListMembersRequest.read:type_name -> quorate.v1.ReadOptions
+	24, // 11: quorate.v1.ListMembersResponse.header:type_name -> quorate.v1.ResponseHeader
+	2,  // 12: quorate.v1.ListMembersResponse.members:type_name -> quorate.v1.Member
+	24, // 13: quorate.v1.TransferLeadershipResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 14: quorate.v1.AddLearnerResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 15: quorate.v1.AddLearnerResponse.suffrage:type_name -> quorate.v1.Suffrage
+	24, // 16: quorate.v1.PromoteMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 17: quorate.v1.RemoveMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	24, // 18: quorate.v1.ReplaceMemberResponse.header:type_name -> quorate.v1.ResponseHeader
+	20, // 19: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
+	24, // 20: quorate.v1.InitGroupResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 21: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
+	8,  // 22: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
+	18, // 23: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
+	16, // 24: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
+	10, // 25: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
+	12, // 26: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
+	14, // 27: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
+	7,  // 28: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
+	9,  // 29: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
+	19, // 30: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
+	17, // 31: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
+	11, // 32: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
+	13, // 33: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
+	15, // 34: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
+	28, // [28:35] is the sub-list for method output_type
+	21, // [21:28] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_member_proto_init() }

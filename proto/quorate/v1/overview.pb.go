@@ -10,6 +10,7 @@ import (
 	_ "buf.build/gen/go/bufbuild/protovalidate/protocolbuffers/go/buf/validate"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -257,10 +258,14 @@ type GetOverviewResponse struct {
 	Leases      []*ApplyLease  `protobuf:"bytes,6,rep,name=leases,proto3" json:"leases,omitempty"`
 	Maintenance []*Maintenance `protobuf:"bytes,7,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
 	// In the order of the topology's servers, and of one server newest first.
-	LevelChanges  []*LevelChange     `protobuf:"bytes,8,rep,name=level_changes,json=levelChanges,proto3" json:"level_changes,omitempty"`
-	Partitions    *PartitionOverview `protobuf:"bytes,9,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LevelChanges []*LevelChange     `protobuf:"bytes,8,rep,name=level_changes,json=levelChanges,proto3" json:"level_changes,omitempty"`
+	Partitions   *PartitionOverview `protobuf:"bytes,9,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// With a set: the last silences of each of its servers and the last times without a quorum, as many as level_changes asks for, newest first.
+	Silences []*Silence `protobuf:"bytes,60,rep,name=silences,proto3" json:"silences,omitempty"`
+	// With a set: its changes of level and silences are all kept from this time on. Absent where none had to make room.
+	HistoryKeptSince *timestamppb.Timestamp `protobuf:"bytes,61,opt,name=history_kept_since,json=historyKeptSince,proto3" json:"history_kept_since,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetOverviewResponse) Reset() {
@@ -352,6 +357,20 @@ func (x *GetOverviewResponse) GetLevelChanges() []*LevelChange {
 func (x *GetOverviewResponse) GetPartitions() *PartitionOverview {
 	if x != nil {
 		return x.Partitions
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetSilences() []*Silence {
+	if x != nil {
+		return x.Silences
+	}
+	return nil
+}
+
+func (x *GetOverviewResponse) GetHistoryKeptSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HistoryKeptSince
 	}
 	return nil
 }
@@ -513,7 +532,7 @@ var File_quorate_v1_overview_proto protoreflect.FileDescriptor
 const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/overview.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
 	"\x12GetOverviewRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12\x19\n" +
 	"\x03set\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x03set\x12-\n" +
@@ -538,7 +557,7 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\rPageSelection\x12\x1e\n" +
 	"\x04size\x18\x01 \x01(\rB\n" +
 	"\xbaH\a*\x05\x18\xe8\a(\x01R\x04size\x12;\n" +
-	"\x05token\x18\x02 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\x05token\"\xf7\x03\n" +
+	"\x05token\x18\x02 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\x05token\"\xf2\x04\n" +
 	"\x13GetOverviewResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x126\n" +
 	"\n" +
@@ -552,7 +571,9 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\rlevel_changes\x18\b \x03(\v2\x17.quorate.v1.LevelChangeR\flevelChanges\x12=\n" +
 	"\n" +
 	"partitions\x18\t \x01(\v2\x1d.quorate.v1.PartitionOverviewR\n" +
-	"partitions\"\x98\x05\n" +
+	"partitions\x12/\n" +
+	"\bsilences\x18< \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x12H\n" +
+	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\x98\x05\n" +
 	"\x11PartitionOverview\x12'\n" +
 	"\x0fpartition_count\x18\x01 \x01(\x04R\x0epartitionCount\x12'\n" +
 	"\x0fplacement_count\x18\x02 \x01(\x04R\x0eplacementCount\x12'\n" +
@@ -592,24 +613,26 @@ func file_quorate_v1_overview_proto_rawDescGZIP() []byte {
 
 var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_quorate_v1_overview_proto_goTypes = []any{
-	(*GetOverviewRequest)(nil),  // 0: quorate.v1.GetOverviewRequest
-	(*PartitionSelection)(nil),  // 1: quorate.v1.PartitionSelection
-	(*PageSelection)(nil),       // 2: quorate.v1.PageSelection
-	(*GetOverviewResponse)(nil), // 3: quorate.v1.GetOverviewResponse
-	(*PartitionOverview)(nil),   // 4: quorate.v1.PartitionOverview
-	(*ReadOptions)(nil),         // 5: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),      // 6: quorate.v1.ResponseHeader
-	(*Generation)(nil),          // 7: quorate.v1.Generation
-	(*Member)(nil),              // 8: quorate.v1.Member
-	(*Rollout)(nil),             // 9: quorate.v1.Rollout
-	(*Serving)(nil),             // 10: quorate.v1.Serving
-	(*ApplyLease)(nil),          // 11: quorate.v1.ApplyLease
-	(*Maintenance)(nil),         // 12: quorate.v1.Maintenance
-	(*LevelChange)(nil),         // 13: quorate.v1.LevelChange
-	(*PartitionSettings)(nil),   // 14: quorate.v1.PartitionSettings
-	(*Partition)(nil),           // 15: quorate.v1.Partition
-	(*Placement)(nil),           // 16: quorate.v1.Placement
-	(*Instance)(nil),            // 17: quorate.v1.Instance
+	(*GetOverviewRequest)(nil),    // 0: quorate.v1.GetOverviewRequest
+	(*PartitionSelection)(nil),    // 1: quorate.v1.PartitionSelection
+	(*PageSelection)(nil),         // 2: quorate.v1.PageSelection
+	(*GetOverviewResponse)(nil),   // 3: quorate.v1.GetOverviewResponse
+	(*PartitionOverview)(nil),     // 4: quorate.v1.PartitionOverview
+	(*ReadOptions)(nil),           // 5: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),        // 6: quorate.v1.ResponseHeader
+	(*Generation)(nil),            // 7: quorate.v1.Generation
+	(*Member)(nil),                // 8: quorate.v1.Member
+	(*Rollout)(nil),               // 9: quorate.v1.Rollout
+	(*Serving)(nil),               // 10: quorate.v1.Serving
+	(*ApplyLease)(nil),            // 11: quorate.v1.ApplyLease
+	(*Maintenance)(nil),           // 12: quorate.v1.Maintenance
+	(*LevelChange)(nil),           // 13: quorate.v1.LevelChange
+	(*Silence)(nil),               // 14: quorate.v1.Silence
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*PartitionSettings)(nil),     // 16: quorate.v1.PartitionSettings
+	(*Partition)(nil),             // 17: quorate.v1.Partition
+	(*Placement)(nil),             // 18: quorate.v1.Placement
+	(*Instance)(nil),              // 19: quorate.v1.Instance
 }
 var file_quorate_v1_overview_proto_depIdxs = []int32{
 	5,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
@@ -627,19 +650,21 @@ var file_quorate_v1_overview_proto_depIdxs = []int32{
 	12, // 12: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
 	13, // 13: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
 	4,  // 14: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
-	14, // 15: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
-	15, // 16: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
-	15, // 17: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
-	15, // 18: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
-	16, // 19: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
-	17, // 20: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
-	0,  // 21: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
-	3,  // 22: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
-	22, // [22:23] is the sub-list for method output_type
-	21, // [21:22] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	14, // 15: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
+	15, // 16: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
+	16, // 17: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
+	17, // 18: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
+	17, // 19: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
+	17, // 20: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
+	18, // 21: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
+	19, // 22: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
+	0,  // 23: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
+	3,  // 24: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
+	24, // [24:25] is the sub-list for method output_type
+	23, // [23:24] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_overview_proto_init() }
@@ -656,6 +681,7 @@ func file_quorate_v1_overview_proto_init() {
 	file_quorate_v1_options_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
+	file_quorate_v1_silence_proto_init()
 	file_quorate_v1_topology_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

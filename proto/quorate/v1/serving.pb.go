@@ -462,7 +462,9 @@ type ListLevelChangesRequest struct {
 	// Only this server's.
 	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
 	// 1 to 1000, 0 means 64.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Only changes of this time and later, and silences that lasted until then or longer.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,10 +520,23 @@ func (x *ListLevelChangesRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListLevelChangesRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 type ListLevelChangesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Changes       []*LevelChange         `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Header  *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Changes []*LevelChange         `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	// When these members did not answer, and when the group had no quorum: newest first, and at most limit too.
+	Silences []*Silence `protobuf:"bytes,3,rep,name=silences,proto3" json:"silences,omitempty"`
+	// Changes and silences are all kept from this time on. Absent where none had to make room.
+	KeptSince *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
+	// The limit left out changes or silences.
+	More          bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -570,12 +585,33 @@ func (x *ListLevelChangesResponse) GetChanges() []*LevelChange {
 	return nil
 }
 
+func (x *ListLevelChangesResponse) GetSilences() []*Silence {
+	if x != nil {
+		return x.Silences
+	}
+	return nil
+}
+
+func (x *ListLevelChangesResponse) GetKeptSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeptSince
+	}
+	return nil
+}
+
+func (x *ListLevelChangesResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 var File_quorate_v1_serving_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\n" +
 	"\x18quorate/v1/serving.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\x9f\x02\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x18quorate/v1/silence.proto\"\x9f\x02\n" +
 	"\aServing\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\tR\x03set\x12\x1e\n" +
@@ -613,14 +649,19 @@ const file_quorate_v1_serving_proto_rawDesc = "" +
 	"\x10GetRightResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\tR\x03set\x124\n" +
-	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\"\x87\x01\n" +
+	"\bheld_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\aheldFor\"\xb9\x01\n" +
 	"\x17ListLevelChangesRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12\x1f\n" +
 	"\x06server\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x06server\x12\x1e\n" +
-	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\xe8\aR\x05limit\"\x81\x01\n" +
+	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\xe8\aR\x05limit\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x81\x02\n" +
 	"\x18ListLevelChangesResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x121\n" +
-	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges2\x9e\x02\n" +
+	"\achanges\x18\x02 \x03(\v2\x17.quorate.v1.LevelChangeR\achanges\x12/\n" +
+	"\bsilences\x18\x03 \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x129\n" +
+	"\n" +
+	"kept_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more2\x9e\x02\n" +
 	"\x0eServingService\x12V\n" +
 	"\vListServing\x12\x1e.quorate.v1.ListServingRequest\x1a\x1f.quorate.v1.ListServingResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12M\n" +
 	"\bGetRight\x12\x1b.quorate.v1.GetRightRequest\x1a\x1c.quorate.v1.GetRightResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12e\n" +
@@ -652,6 +693,7 @@ var file_quorate_v1_serving_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),    // 9: google.protobuf.Timestamp
 	(*ReadOptions)(nil),              // 10: quorate.v1.ReadOptions
 	(*ResponseHeader)(nil),           // 11: quorate.v1.ResponseHeader
+	(*Silence)(nil),                  // 12: quorate.v1.Silence
 }
 var file_quorate_v1_serving_proto_depIdxs = []int32{
 	8,  // 0: quorate.v1.Serving.since:type_name -> google.protobuf.Duration
@@ -663,19 +705,22 @@ var file_quorate_v1_serving_proto_depIdxs = []int32{
 	11, // 6: quorate.v1.GetRightResponse.header:type_name -> quorate.v1.ResponseHeader
 	8,  // 7: quorate.v1.GetRightResponse.held_for:type_name -> google.protobuf.Duration
 	10, // 8: quorate.v1.ListLevelChangesRequest.read:type_name -> quorate.v1.ReadOptions
-	11, // 9: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
-	1,  // 10: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
-	2,  // 11: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
-	4,  // 12: quorate.v1.ServingService.GetRight:input_type -> quorate.v1.GetRightRequest
-	6,  // 13: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
-	3,  // 14: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
-	5,  // 15: quorate.v1.ServingService.GetRight:output_type -> quorate.v1.GetRightResponse
-	7,  // 16: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	9,  // 9: quorate.v1.ListLevelChangesRequest.since:type_name -> google.protobuf.Timestamp
+	11, // 10: quorate.v1.ListLevelChangesResponse.header:type_name -> quorate.v1.ResponseHeader
+	1,  // 11: quorate.v1.ListLevelChangesResponse.changes:type_name -> quorate.v1.LevelChange
+	12, // 12: quorate.v1.ListLevelChangesResponse.silences:type_name -> quorate.v1.Silence
+	9,  // 13: quorate.v1.ListLevelChangesResponse.kept_since:type_name -> google.protobuf.Timestamp
+	2,  // 14: quorate.v1.ServingService.ListServing:input_type -> quorate.v1.ListServingRequest
+	4,  // 15: quorate.v1.ServingService.GetRight:input_type -> quorate.v1.GetRightRequest
+	6,  // 16: quorate.v1.ServingService.ListLevelChanges:input_type -> quorate.v1.ListLevelChangesRequest
+	3,  // 17: quorate.v1.ServingService.ListServing:output_type -> quorate.v1.ListServingResponse
+	5,  // 18: quorate.v1.ServingService.GetRight:output_type -> quorate.v1.GetRightResponse
+	7,  // 19: quorate.v1.ServingService.ListLevelChanges:output_type -> quorate.v1.ListLevelChangesResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_serving_proto_init() }
@@ -685,6 +730,7 @@ func file_quorate_v1_serving_proto_init() {
 	}
 	file_quorate_v1_header_proto_init()
 	file_quorate_v1_options_proto_init()
+	file_quorate_v1_silence_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

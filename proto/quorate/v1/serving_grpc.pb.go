@@ -34,7 +34,7 @@ type ServingServiceClient interface {
 	ListServing(ctx context.Context, in *ListServingRequest, opts ...grpc.CallOption) (*ListServingResponse, error)
 	// GetRight says whether the member that is called has the right to serve at this moment. It asks no other member.
 	GetRight(ctx context.Context, in *GetRightRequest, opts ...grpc.CallOption) (*GetRightResponse, error)
-	// ListLevelChanges returns the recorded changes of level, newest first: at most 256 are kept for each server.
+	// ListLevelChanges returns the recorded changes of level and silences, newest first: of each at most 256 are kept for each server.
 	ListLevelChanges(ctx context.Context, in *ListLevelChangesRequest, opts ...grpc.CallOption) (*ListLevelChangesResponse, error)
 }
 
@@ -86,7 +86,7 @@ type ServingServiceServer interface {
 	ListServing(context.Context, *ListServingRequest) (*ListServingResponse, error)
 	// GetRight says whether the member that is called has the right to serve at this moment. It asks no other member.
 	GetRight(context.Context, *GetRightRequest) (*GetRightResponse, error)
-	// ListLevelChanges returns the recorded changes of level, newest first: at most 256 are kept for each server.
+	// ListLevelChanges returns the recorded changes of level and silences, newest first: of each at most 256 are kept for each server.
 	ListLevelChanges(context.Context, *ListLevelChangesRequest) (*ListLevelChangesResponse, error)
 	mustEmbedUnimplementedServingServiceServer()
 }

@@ -164,6 +164,9 @@ type Command struct {
 	//	*Command_RevokeAccess
 	//	*Command_RestoreAccess
 	//	*Command_RecordAudit
+	//	*Command_BeginSilence
+	//	*Command_EndSilence
+	//	*Command_RecordQuorumLoss
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -740,6 +743,33 @@ func (x *Command) GetRecordAudit() *RecordAudit {
 	return nil
 }
 
+func (x *Command) GetBeginSilence() *BeginSilence {
+	if x != nil {
+		if x, ok := x.Body.(*Command_BeginSilence); ok {
+			return x.BeginSilence
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndSilence() *EndSilence {
+	if x != nil {
+		if x, ok := x.Body.(*Command_EndSilence); ok {
+			return x.EndSilence
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordQuorumLoss() *RecordQuorumLoss {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordQuorumLoss); ok {
+			return x.RecordQuorumLoss
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -972,6 +1002,18 @@ type Command_RecordAudit struct {
 	RecordAudit *RecordAudit `protobuf:"bytes,160,opt,name=record_audit,json=recordAudit,proto3,oneof"`
 }
 
+type Command_BeginSilence struct {
+	BeginSilence *BeginSilence `protobuf:"bytes,180,opt,name=begin_silence,json=beginSilence,proto3,oneof"`
+}
+
+type Command_EndSilence struct {
+	EndSilence *EndSilence `protobuf:"bytes,181,opt,name=end_silence,json=endSilence,proto3,oneof"`
+}
+
+type Command_RecordQuorumLoss struct {
+	RecordQuorumLoss *RecordQuorumLoss `protobuf:"bytes,182,opt,name=record_quorum_loss,json=recordQuorumLoss,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1085,6 +1127,12 @@ func (*Command_RevokeAccess) isCommand_Body() {}
 func (*Command_RestoreAccess) isCommand_Body() {}
 
 func (*Command_RecordAudit) isCommand_Body() {}
+
+func (*Command_BeginSilence) isCommand_Body() {}
+
+func (*Command_EndSilence) isCommand_Body() {}
+
+func (*Command_RecordQuorumLoss) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3240,12 +3288,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/silence.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe3 \n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xbc\"\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3315,7 +3363,11 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\freport_drift\x18\x8e\x01 \x01(\v2\x1b.quorate.log.v1.ReportDriftH\x00R\vreportDrift\x12D\n" +
 	"\rrevoke_access\x18\x96\x01 \x01(\v2\x1c.quorate.log.v1.RevokeAccessH\x00R\frevokeAccess\x12G\n" +
 	"\x0erestore_access\x18\x97\x01 \x01(\v2\x1d.quorate.log.v1.RestoreAccessH\x00R\rrestoreAccess\x12A\n" +
-	"\frecord_audit\x18\xa0\x01 \x01(\v2\x1b.quorate.log.v1.RecordAuditH\x00R\vrecordAuditB\x06\n" +
+	"\frecord_audit\x18\xa0\x01 \x01(\v2\x1b.quorate.log.v1.RecordAuditH\x00R\vrecordAudit\x12D\n" +
+	"\rbegin_silence\x18\xb4\x01 \x01(\v2\x1c.quorate.log.v1.BeginSilenceH\x00R\fbeginSilence\x12>\n" +
+	"\vend_silence\x18\xb5\x01 \x01(\v2\x1a.quorate.log.v1.EndSilenceH\x00R\n" +
+	"endSilence\x12Q\n" +
+	"\x12record_quorum_loss\x18\xb6\x01 \x01(\v2 .quorate.log.v1.RecordQuorumLossH\x00R\x10recordQuorumLossB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3555,11 +3607,14 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*RevokeAccess)(nil),          // 59: quorate.log.v1.RevokeAccess
 	(*RestoreAccess)(nil),         // 60: quorate.log.v1.RestoreAccess
 	(*RecordAudit)(nil),           // 61: quorate.log.v1.RecordAudit
-	(*v1.Topology)(nil),           // 62: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 63: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 64: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 65: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 66: quorate.v1.PartitionSettings
+	(*BeginSilence)(nil),          // 62: quorate.log.v1.BeginSilence
+	(*EndSilence)(nil),            // 63: quorate.log.v1.EndSilence
+	(*RecordQuorumLoss)(nil),      // 64: quorate.log.v1.RecordQuorumLoss
+	(*v1.Topology)(nil),           // 65: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 66: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 67: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 68: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 69: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3622,21 +3677,24 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	59, // 57: quorate.log.v1.Command.revoke_access:type_name -> quorate.log.v1.RevokeAccess
 	60, // 58: quorate.log.v1.Command.restore_access:type_name -> quorate.log.v1.RestoreAccess
 	61, // 59: quorate.log.v1.Command.record_audit:type_name -> quorate.log.v1.RecordAudit
-	62, // 60: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 61: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	6,  // 62: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
-	38, // 63: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	36, // 64: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	63, // 65: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	64, // 66: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	64, // 67: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	65, // 68: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	66, // 69: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	62, // 60: quorate.log.v1.Command.begin_silence:type_name -> quorate.log.v1.BeginSilence
+	63, // 61: quorate.log.v1.Command.end_silence:type_name -> quorate.log.v1.EndSilence
+	64, // 62: quorate.log.v1.Command.record_quorum_loss:type_name -> quorate.log.v1.RecordQuorumLoss
+	65, // 63: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 64: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 65: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 66: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 67: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	66, // 68: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	67, // 69: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	67, // 70: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	68, // 71: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	69, // 72: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3648,6 +3706,7 @@ func file_quorate_log_v1_entry_proto_init() {
 	file_quorate_log_v1_audit_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
+	file_quorate_log_v1_silence_proto_init()
 	file_quorate_log_v1_source_proto_init()
 	file_quorate_log_v1_trust_proto_init()
 	file_quorate_log_v1_entry_proto_msgTypes[1].OneofWrappers = []any{
@@ -3708,6 +3767,9 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_RevokeAccess)(nil),
 		(*Command_RestoreAccess)(nil),
 		(*Command_RecordAudit)(nil),
+		(*Command_BeginSilence)(nil),
+		(*Command_EndSilence)(nil),
+		(*Command_RecordQuorumLoss)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
