@@ -12,7 +12,8 @@
 // without JavaScript. Whoever stays is sent the parts that moved, as server-sent events
 // (live_view.go, stream.go): one live view renders for all who look at the same screen with the
 // same role. A change (change.go) is first shown, with what will happen and a request id, and made
-// when that form is posted.
+// when that form is posted. A page whose member is gone goes on at another (elsewhere.go,
+// static/live.js).
 package admin
 
 import (
@@ -31,7 +32,7 @@ import (
 // root is where the page is on the HTTP port.
 const root = "/ui/"
 
-// Config is what a Server needs. Everything but Logger, Now and Limits is required.
+// Config is what a Server needs. Everything but Sites, Logger, Now and Limits is required.
 type Config struct {
 	// Member is the id of the member that serves the page.
 	Member string
@@ -45,6 +46,8 @@ type Config struct {
 	Changed func() <-chan struct{}
 	// Subscribe has fn called when what this member itself knows moves, its level and what it sees of its peers, until cancel is called. Fn doesn't block.
 	Subscribe func(fn func()) (cancel func())
+	// Sites returns the id of the group and, in a slice of its own, where its members serve the page; nil means nowhere else. It is called for each request.
+	Sites func() (group string, sites []Site)
 	// Logger is told of failures; nil means slog.Default.
 	Logger *slog.Logger
 	// Now is the wall clock; nil means time.Now.
@@ -61,7 +64,7 @@ type Limits struct {
 	WriteTimeout time.Duration
 	// MaxStreamAge is after what time a stream ends, so that its visitor's certificate is looked at again: 15 min.
 	MaxStreamAge time.Duration
-	// Beat is between two signs of life on a stream: 5 s.
+	// Beat is between two signs of life on a stream: 1 s. static/live.js takes a longer silence for a member that hangs.
 	Beat time.Duration
 	// Refresh is after what time a live page is rendered again although nothing has said that anything changed: 2 s. It is for what nobody tells of, such as
 	// a member that died.
@@ -80,7 +83,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.MaxStreams, 128)
 	setDefault(&l.WriteTimeout, 10*time.Second)
 	setDefault(&l.MaxStreamAge, 15*time.Minute)
-	setDefault(&l.Beat, 5*time.Second)
+	setDefault(&l.Beat, time.Second)
 	setDefault(&l.Refresh, 2*time.Second)
 	setDefault(&l.Patience, 400*time.Millisecond)
 	setDefault(&l.MinPause, 50*time.Millisecond)
@@ -116,6 +119,9 @@ func New(config Config) (*Server, error) {
 	if config.Logger == nil {
 		config.Logger = slog.Default()
 	}
+	if config.Sites == nil {
+		config.Sites = func() (string, []Site) { return "", nil }
+	}
 	if config.Now == nil {
 		config.Now = time.Now
 	}
@@ -123,6 +129,7 @@ func New(config Config) (*Server, error) {
 	s := &Server{config: config, mux: http.NewServeMux(), outcomes: newOutcomes(config.Limits.MaxOutcomes)}
 	s.views = &liveViews{server: s, open: make(map[liveViewKey]*liveView), closing: make(chan struct{})}
 	s.mux.HandleFunc("GET "+staticPath+"{file}", s.static)
+	s.mux.HandleFunc("GET "+herePath, s.here)
 	s.mux.HandleFunc("GET "+root+wordsPath, s.showWords)
 	s.mux.HandleFunc("GET "+root+wordsPath+"/{word}", s.showWord)
 	for _, section := range sections {
@@ -144,16 +151,12 @@ func New(config Config) (*Server, error) {
 // Close ends all streams and what renders for them, and waits for the latter.
 func (s *Server) Close() { s.views.close() }
 
-// contentSecurityPolicy lets a page load what this member serves, and nothing else; least of all anything that stands in the page itself.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
-	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
-
 type visitorKey struct{}
 
 // ServePage answers a request of whoever the connection's certificate names.
 func (s *Server) ServePage(w http.ResponseWriter, r *http.Request, who pki.Identity) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy(s.elsewhere(r)))
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")

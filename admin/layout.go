@@ -104,6 +104,8 @@ type layout struct {
 	Visitor  pki.Identity
 	// Now is the member's wall clock, by which the browser tells ages, in milliseconds.
 	Now int64
+	// Whereabouts is where the page may go on without this member.
+	Whereabouts string
 	// Done says what a change did that has led here.
 	Done string
 
@@ -114,6 +116,8 @@ type layout struct {
 
 	Confirmation *confirmation
 	Error        *pageError
+	// glossary marks the page that explains all words.
+	glossary bool
 }
 
 // navigation is a section as the navigation shows it.
@@ -124,6 +128,7 @@ type navigation struct {
 
 func (s *Server) layout(r *http.Request, title string) *layout {
 	l := &layout{Title: title, Member: s.config.Member, Version: s.config.Version, Visitor: visitor(r), Now: s.config.Now().UnixMilli()}
+	l.Whereabouts = s.whereabouts(r)
 	for _, n := range sections {
 		here := strings.TrimPrefix(r.URL.Path, root)
 		current := here == n.path || n.path != "" && strings.HasPrefix(here, n.path+"/")
@@ -139,8 +144,11 @@ func (l *layout) fill(page rendering) {
 
 // Words are those of the glossary that the page uses.
 func (l *layout) Words() []glossary.Entry {
+	if l.glossary {
+		return nil
+	}
 	if l.Confirmation != nil {
-		return wordsIn(l.Confirmation.Body)
+		return wordsIn(l.Confirmation.Body, l.Confirmation.Fields)
 	}
 	return wordsIn(l.Status, l.Alerts, l.Main)
 }

@@ -184,16 +184,16 @@ func idleServer() *Server {
 	return s
 }
 
-// A stream beats while nothing moves, so that a page knows that it is live; the beats are 5 s apart.
+// A stream beats while nothing moves, so that a page knows that it is live; the beats are a second apart.
 func TestAStreamBeats(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		s := idleServer()
-		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 30500*time.Millisecond)
 		defer cancel()
 		w := &recorder{}
 		s.follow(ctx, &liveView{next: make(chan struct{})}, newSender(w, time.Second))
-		if n := strings.Count(w.written.String(), "event: beat\ndata: "); n != 7 {
-			t.Errorf("%d beats in 31 s:\n%s", n, w.written.String())
+		if n := strings.Count(w.written.String(), "event: beat\ndata: "); n != 31 {
+			t.Errorf("%d beats in 30.5 s:\n%s", n, w.written.String())
 		}
 	})
 }

@@ -47,6 +47,7 @@ func wordsIn(pieces ...template.HTML) []glossary.Entry {
 // showWords answers with the whole glossary.
 func (s *Server) showWords(w http.ResponseWriter, r *http.Request) {
 	l := s.layout(r, "Words")
+	l.glossary = true
 	l.Main = s.fragment("words.all", glossary.All())
 	s.write(w, r, http.StatusOK, "page", l)
 }

@@ -262,7 +262,7 @@ func (p *parts) openPage(m *Member) (*admin.Server, error) {
 		Connect: func(who pki.Identity, address string) (grpc.ClientConnInterface, error) {
 			return m.rpc.InProcess(who, address)
 		},
-		Changed: m.node.Changed, Subscribe: m.manager.Load().Subscribe,
+		Changed: m.node.Changed, Subscribe: m.manager.Load().Subscribe, Sites: m.pageSites,
 	})
 	if err != nil {
 		return nil, err

@@ -1,5 +1,4 @@
-// What a page does in the browser beside htmx: times in the reader's own zone with their age, barriers that count down, whether the page is live,
-// and dialogs.
+// What a page does in the browser beside htmx: times in the reader's own zone with their age, barriers that count down, and dialogs.
 (() => {
   "use strict";
 
@@ -67,44 +66,6 @@
     }
   };
 
-  // Whether the page is live ----------------------------------------------------------------------------------------
-  // The stream has a sign of life every 5 s. A member that hangs keeps the connection and says nothing, and what is broken on the way may not be noticed
-  // either: after this silence the page says so, and connects anew.
-  const silence = 12000;
-  // A page whose first connection was refused, as by a member that has enough open, tries again after this time.
-  const patience = 3000;
-  let heard = 0, connection = null;
-  const live = document.getElementById("live");
-  const say = (state, words) => {
-    if (live.dataset.state === state) return;
-    live.dataset.state = state;
-    live.querySelector(".words").textContent = words;
-  };
-  const listen = () => {
-    heard = performance.now();
-    live.addEventListener("htmx:sse:after:connection", (event) => { connection = event.detail.connection; });
-    live.addEventListener("beat", (event) => { heard = performance.now(); clock(event.detail.data); say("on", "live"); });
-    live.addEventListener("reload", () => location.reload());
-    live.addEventListener("htmx:sse:after:message", () => { heard = performance.now(); });
-    live.addEventListener("htmx:sse:error", () => say("off", "not live: connecting again"));
-    // In the background the stream is closed, and opened again with the page.
-    document.addEventListener("visibilitychange", () => {
-      heard = performance.now();
-      say("off", "not live: connecting again");
-    });
-  };
-  const watch = () => {
-    const quiet = performance.now() - heard;
-    if (!connection && quiet > patience) {
-      heard = performance.now();
-      live.dispatchEvent(new Event("again"));
-    } else if (connection && quiet > silence && !document.hidden) {
-      heard = performance.now();
-      say("off", "not live: no word from this member");
-      connection.reader?.cancel();
-    }
-  };
-
   // Dialogs ---------------------------------------------------------------------------------------------------------
   // showModal keeps the focus inside, makes the rest inert, and gives the focus back.
   const openDialog = (dialog) => { if (!dialog.open) dialog.showModal(); };
@@ -149,14 +110,12 @@
 
   // Beginning -------------------------------------------------------------------------------------------------------
   clock(document.body.dataset.now);
-  if (live) listen();
+  document.getElementById("live")?.addEventListener("beat", (event) => clock(event.detail.data));
+  document.addEventListener("times", tellTimes);
   tellTimes();
   hearCluster();
   tellBarriers();
   forget();
   setInterval(tellBarriers, 100);
-  setInterval(() => {
-    tellTimes();
-    if (live) watch();
-  }, 1000);
+  setInterval(tellTimes, 1000);
 })();
