@@ -15,7 +15,7 @@ var words = []Entry{
 	{Name: "draining", Is: "The first step of a migration: your tool copies the data, while reads and writes still go to the old place."},
 	{Name: "epoch", Is: "A partition's counter, which rises with each step of a move. A write that comes with an old one is refused, and so can't land in the wrong place."},
 	{Name: "fence", Also: []string{"fenced", "fencing"}, Is: "What keeps a server that has lost its turn from still writing to the equipment."},
-	{Name: "gate", Also: []string{"write gate"}, Is: "The check that a program makes before each write: may I write to this partition now, and where?"},
+	{Name: "gate", Also: []string{"write gate"}, Is: "The check that a program makes before each write: whether it may write to a partition now, and where."},
 	{Name: "gate lease", Is: "A short permission, renewed all the time, under which a program checks its writes by itself, without asking the group each time."},
 	{Name: "gateway", plain: true, Is: "A set whose servers show the tags of the plant's own OPC UA servers."},
 	{Name: "generation", Is: "The version number of the topology. Each publish, swap or rollback makes the next one."},

@@ -197,6 +197,8 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 		p.line("The files of the origins are there too, at http://%s/files/", plan.members[0].HTTP)
 	}
 	p.line("")
+	printUaExpert(p, plan)
+	p.line("")
 	p.line("Try, in another terminal:")
 	p.line("")
 	var steps []step
@@ -218,6 +220,16 @@ func printGuide(p *printer, plan *devPlan, f *devFlags) {
 		p.line("With --processes each member has a process of its own, to be killed and brought back.")
 	}
 	p.line("Ctrl-C stops all members.")
+}
+
+// printUaExpert says how to look at the group with the client that most plants have.
+func printUaExpert(p *printer, plan *devPlan) {
+	p.line("In UaExpert (Server > Add > Advanced), or any other OPC UA client on this machine:")
+	p.line("- Endpoint Url %s, security policy and mode None, Anonymous. Trust the certificate if it asks.", plan.members[0].OPCUA)
+	p.line("- Objects > Server > ServiceLevel (i=2267) says how fit that server is. Add the others to compare.")
+	if plan.plant != "" {
+		p.line("- The tank line's tags are below Objects > Line, such as Counter (%s). Drag them into the Data Access View.", demoCounter)
+	}
 }
 
 // step is a command to type, and what it shows.

@@ -72,8 +72,9 @@ Exit codes: 0 done, 1 local error, 2 refused or failed remotely, 3 precondition 
 		newRun(o), newPartition(o), newInstance(o),
 		newAdapter(o), newDevice(o), newOrigin(o), newSource(o),
 		newAudit(o), newSnapshot(o), newRecover(o),
-		newUA(o), newPKI(o), newAccess(o), newConfig(o), newVersion(o),
+		newUA(o), newPKI(o), newAccess(o), newConfig(o), newExplain(o), newVersion(o),
 	)
+	explainInHelp(root)
 	return root
 }
 
