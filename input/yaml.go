@@ -1,4 +1,4 @@
-// Package input reads the documents that people write: configurations and topologies.
+// Package input reads the documents that people write, configurations and topologies, and writes them for people to edit.
 package input
 
 import (

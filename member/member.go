@@ -63,6 +63,8 @@ type Member struct {
 	revocations *revocationFeed
 	// certificates is set before the node is opened.
 	certificates *certificateWatch
+	// applicationURI and healthURL are told to whoever puts this member into a topology; they are set before the node is opened.
+	applicationURI, healthURL string
 
 	trust   *groupTrust
 	gateway *gateway.Gateway
@@ -143,6 +145,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.applicationURI, m.healthURL = s.OPCUA.ApplicationURI, healthURL(s.HTTP.Advertise, credentials != nil)
 	m.audits = p.newAuditQueue(m, credentials)
 	m.revocations.guard(credentials)
 	if err := p.listen(credentials); err != nil {
@@ -370,7 +373,16 @@ func (m *Member) status() *quoratev1.Member {
 		status = manager.Status()
 	}
 	status.Certificates = m.certificates.certificates()
+	status.ApplicationUri, status.HealthUrl = m.applicationURI, m.healthURL
 	return status
+}
+
+// healthURL is where peers probe a member.
+func healthURL(address string, secured bool) string {
+	if secured {
+		return "https://" + address + "/healthz"
+	}
+	return "http://" + address + "/healthz"
 }
 
 // For how long the end of a member is announced over OPC UA, as State=Shutdown and SecondsTillShutdown (OPC 10000-5 §12.10),

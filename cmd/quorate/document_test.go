@@ -112,7 +112,7 @@ func TestDocumentErrorsAreShort(t *testing.T) {
 		{"sets: [{? " + long + " : 1}]", "sets[0]." + cut + ": unknown key"},
 		{"sets: *" + strings.Repeat("a", 2000), "unknown anchor"},
 		{"? {a: " + long + "}\n: 1", "invalid map key"},
-		{"sets: [" + strings.Repeat("{b: 1},", maxProblems+2) + "]", "sets[15].b: unknown key, known are id, mode, policies, servers, sources, address; and 2 more"},
+		{"sets: [" + strings.Repeat("{b: 1},", input.MaxProblems+2) + "]", "sets[15].b: unknown key, known are id, mode, policies, servers, sources, address; and 2 more"},
 	} {
 		_, err := parseTopology([]byte(test.document))
 		if err == nil || !strings.Contains(err.Error(), test.want) || len(err.Error()) > 2000 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/rpc"
 )
@@ -86,7 +87,7 @@ func (o *options) completePath(cmd *cobra.Command, arguments []string, begun str
 	offered, directive := o.offer(cmd, begun, func(ctx context.Context, group *connection) (found []cobra.Completion, err error) {
 		page, err := quoratev1.NewFileServiceClient(group).ListFiles(ctx, &quoratev1.ListFilesRequest{Path: "/" + strings.Trim(typed, "/")})
 		for _, f := range page.GetFiles() {
-			if name := entryName(f); !strings.ContainsFunc(name, steers) {
+			if name := entryName(f); !strings.ContainsFunc(name, input.Steers) {
 				found = append(found, typed+name)
 			}
 		}

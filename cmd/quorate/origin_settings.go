@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -106,7 +107,7 @@ func (s *originSettings) read(stdin io.Reader, arguments []string) (id string, e
 		if err != nil {
 			return "", err
 		}
-		if s.tree, err = parseDocument(raw, "origin", &s.document); err != nil {
+		if s.tree, err = input.ParseMessage(raw, "origin", &s.document); err != nil {
 			return "", fmt.Errorf("%s: %w", s.file, err)
 		}
 	}
@@ -147,7 +148,7 @@ func (s *originSettings) apply(stdin io.Reader, origin *quoratev1.Origin) error 
 		return err
 	}
 	flagged := &quoratev1.Origin{}
-	if err := fillMessage(tree, flagged); err != nil {
+	if err := input.Fill(tree, flagged); err != nil {
 		return err
 	}
 	overlay(origin.ProtoReflect(), flagged.ProtoReflect(), tree)
@@ -165,7 +166,7 @@ func (s *originSettings) flagTree(kind string, own protoreflect.MessageDescripto
 		key, at := strings.ReplaceAll(strings.TrimPrefix(f.name, inHealth+"-"), "-", "_"), tree
 		if f.within == inType && own.Fields().ByTextName(key) == nil {
 			return nil, fmt.Errorf("--%s: no setting of the type %s, which has --%s", f.name, kind,
-				strings.NewReplacer("_", "-", ", ", ", --").Replace(knownKeys(own)))
+				strings.NewReplacer("_", "-", ", ", ", --").Replace(input.KnownKeys(own)))
 		}
 		if group := strings.Replace(f.within, inType, kind, 1); group != atTop {
 			if tree[group] == nil {
@@ -202,7 +203,7 @@ func (s *originSettings) flagValue(name string) (any, error) {
 	if d == 0 {
 		return nil, err
 	}
-	return inSeconds(d), err
+	return input.InSeconds(d), err
 }
 
 // readNamedFiles sets the settings whose flags name a file.
@@ -231,7 +232,7 @@ func (s *originSettings) readNamedFiles(stdin io.Reader, origin *quoratev1.Origi
 // overlay copies the fields that a tree names from its message, those too that it sets to nothing.
 func overlay(to, from protoreflect.Message, tree map[string]any) {
 	for key, value := range tree {
-		field := fieldOf(to.Descriptor(), key)
+		field := input.FieldOf(to.Descriptor(), key)
 		switch below, ok := value.(map[string]any); {
 		case ok:
 			overlay(to.Mutable(field).Message(), from.Get(field).Message(), below)

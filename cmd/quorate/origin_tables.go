@@ -11,12 +11,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // shownName is a name as it is, or quoted with escapes if it would steer the terminal.
 func shownName(name string) string {
-	if strings.ContainsFunc(name, steers) {
+	if strings.ContainsFunc(name, input.Steers) {
 		return strconv.Quote(name)
 	}
 	return name
@@ -123,7 +124,7 @@ func settingRows(prefix string, m protoreflect.Message) (rows [][]cell) {
 			for j := range value.List().Len() {
 				rows = append(rows, text(key, value.List().Get(j).String()))
 			}
-		case isDuration(field):
+		case input.IsDuration(field):
 			rows = append(rows, text(key, value.Message().Interface().(*durationpb.Duration).AsDuration()))
 		case field.Message() != nil:
 			rows = append(rows, settingRows(key+".", value.Message())...)

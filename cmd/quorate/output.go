@@ -9,14 +9,14 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/mattn/go-isatty"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"sigs.k8s.io/yaml"
+
+	"quorate/input"
 )
 
 const (
@@ -65,40 +65,18 @@ func (o *options) showPlain(value any, table func(*printer)) error {
 	return writeDocument(o.std.out, o.output, raw)
 }
 
-// writeDocument prints JSON in one stable form: protojson varies its white space on purpose, so that nobody relies on it.
+// writeDocument prints JSON in the format asked for.
 func writeDocument(w io.Writer, format string, raw []byte) error {
-	var text []byte
-	raw = escaped(raw)
+	write := input.AsJSON
 	if format == outputYAML {
-		converted, err := yaml.JSONToYAML(raw)
-		if err != nil {
-			return fmt.Errorf("print the answer: %w", err)
-		}
-		text = converted
-	} else {
-		var indented bytes.Buffer
-		if err := json.Indent(&indented, raw, "", "  "); err != nil {
-			return fmt.Errorf("print the answer: %w", err)
-		}
-		indented.WriteByte('\n')
-		text = indented.Bytes()
+		write = input.AsYAML
 	}
-	_, err := w.Write(text)
+	text, err := write(raw)
+	if err != nil {
+		return fmt.Errorf("print the answer: %w", err)
+	}
+	_, err = w.Write(text)
 	return err
-}
-
-// escaped is the same JSON with escapes for the characters that steer a terminal or that YAML does not take as they are.
-func escaped(raw []byte) []byte {
-	out := make([]byte, 0, len(raw))
-	for _, r := range string(raw) {
-		// Those below a blank are escaped already, or are white space between values.
-		if r > '~' && steers(r) || r == 0xfffe || r == 0xffff {
-			out = fmt.Appendf(out, `\u%04x`, r)
-			continue
-		}
-		out = utf8.AppendRune(out, r)
-	}
-	return out
 }
 
 // say tells the user something on standard error. There is nobody left to tell if that fails.
@@ -196,15 +174,10 @@ func (c *columns) write(p *printer, rows [][]cell) {
 	}
 }
 
-// steers tells whether a character moves the cursor, or turns the direction of what follows.
-func steers(r rune) bool {
-	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
-}
-
 // singleLine keeps control characters of foreign text off the terminal.
 func singleLine(s string) string {
 	return strings.Map(func(r rune) rune {
-		if steers(r) {
+		if input.Steers(r) {
 			return ' '
 		}
 		return r

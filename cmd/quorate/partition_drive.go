@@ -232,7 +232,7 @@ func printOutcomes(p *printer, ends []migrated) {
 		case string(migration.Interrupted), string(migration.NotBegun):
 			result.colour = warn
 		}
-		rows = append(rows, text(e.Partition, result, e.Phase, e.Placement, e.To, e.Epoch, fmt.Sprintf("%.1fs", e.Seconds), input.Clip(e.Error, maxParserText)))
+		rows = append(rows, text(e.Partition, result, e.Phase, e.Placement, e.To, e.Epoch, fmt.Sprintf("%.1fs", e.Seconds), input.Clip(e.Error, input.MaxParserText)))
 	}
 	p.table([]string{"PARTITION", "RESULT", "PHASE", "AT", "TO", "EPOCH", "TOOK", "ERROR"}, rows)
 }

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"quorate/fsm"
+	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -170,7 +171,7 @@ func (l *partitionList) writeHeader(out *bytes.Buffer, header proto.Message) err
 
 // writeItem writes an element of a list that is printed as it comes.
 func (o *options) writeItem(out *bytes.Buffer, raw []byte, first bool) error {
-	raw = escaped(raw)
+	raw = input.Escaped(raw)
 	if o.output == outputYAML {
 		if first {
 			out.WriteByte('\n')

@@ -76,7 +76,7 @@ func unknownPartitions(resolutions []*quoratev1.Resolution) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	return &serverError{fmt.Errorf("%d of %d partitions are not there: %s", len(unknown), len(resolutions), input.Clip(strings.Join(unknown, ", "), maxParserText))}
+	return &serverError{fmt.Errorf("%d of %d partitions are not there: %s", len(unknown), len(resolutions), input.Clip(strings.Join(unknown, ", "), input.MaxParserText))}
 }
 
 func newPartitionCheck(o *options) *cobra.Command {

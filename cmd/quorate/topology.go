@@ -20,6 +20,7 @@ func newTopology(o *options) *cobra.Command {
 		RunE:  noVerb,
 	}
 	cmd.AddCommand(newTopologyGet(o), newTopologyPlan(o), newTopologyPublish(o), newTopologyHistory(o), newTopologyDiff(o), newTopologyRollback(o))
+	cmd.AddCommand(newTopologyAddServer(o))
 	return cmd
 }
 

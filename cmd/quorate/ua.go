@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/input"
 	"quorate/opcua/certstore"
 	uaclient "quorate/opcua/client"
 	"quorate/opcua/session"
@@ -355,7 +356,7 @@ func (o *options) showLine(row []cell, value any) error {
 		return fmt.Errorf("print %s: %w", row[0].text, err)
 	}
 	if o.output == outputJSON {
-		_, err = o.std.out.Write(append(escaped(raw), '\n'))
+		_, err = o.std.out.Write(append(input.Escaped(raw), '\n'))
 		return err
 	}
 	if _, err := fmt.Fprintln(o.std.out, "---"); err != nil {

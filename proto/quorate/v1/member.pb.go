@@ -188,9 +188,12 @@ type Member struct {
 	// For people: why it and other members refuse each other; empty if they don't. It may answer even so.
 	Refused string `protobuf:"bytes,42,opt,name=refused,proto3" json:"refused,omitempty"`
 	// When the leader heard it last, if it is not reachable and the group has recorded its silence: that takes a quorum, and a few seconds.
-	SilentSince   *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SilentSince *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
+	// What a topology has to say of its server, beside opcua_url as the endpoint. Empty where it is unreachable, or of an older version.
+	ApplicationUri string `protobuf:"bytes,70,opt,name=application_uri,json=applicationUri,proto3" json:"application_uri,omitempty"`
+	HealthUrl      string `protobuf:"bytes,71,opt,name=health_url,json=healthUrl,proto3" json:"health_url,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -459,6 +462,20 @@ func (x *Member) GetSilentSince() *timestamppb.Timestamp {
 		return x.SilentSince
 	}
 	return nil
+}
+
+func (x *Member) GetApplicationUri() string {
+	if x != nil {
+		return x.ApplicationUri
+	}
+	return ""
+}
+
+func (x *Member) GetHealthUrl() string {
+	if x != nil {
+		return x.HealthUrl
+	}
+	return ""
 }
 
 // MemberCertificate is a certificate whose end would stop a member.
@@ -1467,7 +1484,7 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\x9e\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\"\xe6\n" +
 	"\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
@@ -1505,7 +1522,10 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\fcertificates\x18( \x03(\v2\x1d.quorate.v1.MemberCertificateR\fcertificates\x128\n" +
 	"\brefusals\x18) \x03(\v2\x1c.quorate.v1.HandshakeRefusalR\brefusals\x12\x18\n" +
 	"\arefused\x18* \x01(\tR\arefused\x12=\n" +
-	"\fsilent_since\x18< \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSinceB\x10\n" +
+	"\fsilent_since\x18< \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x12'\n" +
+	"\x0fapplication_uri\x18F \x01(\tR\x0eapplicationUri\x12\x1d\n" +
+	"\n" +
+	"health_url\x18G \x01(\tR\thealthUrlB\x10\n" +
 	"\x0e_service_level\"\xd4\x01\n" +
 	"\x11MemberCertificate\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12\x18\n" +
