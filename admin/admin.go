@@ -77,6 +77,8 @@ type Limits struct {
 	MaxOutcomes int
 	// MaxFormBytes bounds a form that is posted: 64 KiB.
 	MaxFormBytes int64
+	// MaxEditorBytes bounds the form of the topology's editor instead, which may hold the whole document: 2 MiB.
+	MaxEditorBytes int64
 }
 
 func (l Limits) withDefaults() Limits {
@@ -90,6 +92,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.MaxPause, 100*time.Millisecond)
 	setDefault(&l.MaxOutcomes, 256)
 	setDefault(&l.MaxFormBytes, 64<<10)
+	setDefault(&l.MaxEditorBytes, 2<<20)
 	return l
 }
 

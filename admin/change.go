@@ -29,6 +29,8 @@ type change struct {
 	plan func(context.Context, *reader) (plan, error)
 	// make makes it, and returns what was done.
 	make func(context.Context, *reader, order) (done, error)
+	// edited marks a change whose plan is made of its form (reader.form). That may be long, and is posted to be planned as well.
+	edited bool
 }
 
 // plan is what a change will do.
@@ -50,6 +52,8 @@ type plan struct {
 	Inputs string
 	// Ask is what is asked once more before the form of a page, which may be long, is posted; empty where the form itself is the question.
 	Ask string
+	// Around is the template of a page that has the confirmation as one of its parts; empty if that is all of the page.
+	Around string
 	// Wide marks a plan that needs a wide dialog.
 	Wide bool
 	// Command is the command line that does the same, made by commandLine. It is shown wherever there is a Button.
@@ -123,6 +127,7 @@ func (s *Server) confirm(w http.ResponseWriter, r *http.Request, c change, a arg
 		s.fail(w, r, pageErrorOf(err))
 		return
 	}
+	rd.form = conf.Form
 	conf.plan, err = c.plan(r.Context(), rd)
 	if err != nil {
 		// What was tried before is the better reason.
@@ -157,13 +162,19 @@ func (s *Server) confirm(w http.ResponseWriter, r *http.Request, c change, a arg
 		return
 	}
 	l := s.layout(r, conf.Title)
-	l.Confirmation = &conf
+	if l.Confirmation = &conf; conf.Around != "" {
+		l.Confirmation, l.Main = nil, s.fragment(conf.Around, conf)
+	}
 	s.write(w, r, code, "page", l)
 }
 
 // commit makes a change, and then leads to where it is seen, so that loading that page again does nothing.
 func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
-	r.Body = http.MaxBytesReader(w, r.Body, s.config.Limits.MaxFormBytes)
+	limit := s.config.Limits.MaxFormBytes
+	if c.edited {
+		limit = s.config.Limits.MaxEditorBytes
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, limit)
 	if err := r.ParseForm(); err != nil {
 		code := http.StatusBadRequest
 		var large *http.MaxBytesError
@@ -174,12 +185,20 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 		return
 	}
 	a, wrong := argumentsOf(r, r.PostForm, c.params)
+	editing := c.edited && r.PostForm.Has(editField)
+	if editing {
+		r.PostForm.Set(requestField, rand.Text())
+	}
 	var o order
 	if wrong == nil {
 		o, wrong = orderOf(r.PostForm)
 	}
 	if wrong != nil {
 		s.fail(w, r, wrong)
+		return
+	}
+	if editing {
+		s.confirm(w, r, c, a, confirmation{Request: o.id, Form: o.form})
 		return
 	}
 	rd, err := s.reader(r, a)
@@ -199,8 +218,8 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 // refuse shows the form again, with why it was not done. Where that isn't known, the form keeps its request id, so that sending it again finds out.
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, c change, a arguments, o order, err error) {
 	t := pageErrorOf(err)
-	switch t.status {
-	case codes.PermissionDenied, codes.Unauthenticated:
+	// What was edited stays, since it may be only a part of it that the role may not change.
+	if t.status == codes.Unauthenticated || t.status == codes.PermissionDenied && !c.edited {
 		s.fail(w, r, t)
 		return
 	}

@@ -50,7 +50,7 @@ type setScreen struct {
 	setView
 	Generation *quoratev1.Generation
 	// What may be offered.
-	Swap, Resume, Rollback bool
+	Swap, Resume, Rollback, Edit bool
 }
 
 // historyView is the changes of level of a set's servers.
@@ -86,6 +86,7 @@ func readSet(ctx context.Context, r *reader) ([]part, error) {
 		v := setScreen{
 			setView: newSetView(o, set, r), Generation: o.GetGeneration(),
 			Swap:     r.may(quoratev1.TopologyService_PublishTopology_FullMethodName) && len(set.GetServers()) > 1,
+			Edit:     r.may(publishMethod),
 			Resume:   r.may(quoratev1.ApplyService_ResumeApply_FullMethodName),
 			Rollback: r.may(quoratev1.ApplyService_RollbackApply_FullMethodName),
 		}

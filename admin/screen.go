@@ -20,7 +20,7 @@ import (
 
 // sections are what the page is made of, in the order of its navigation. Who adds one writes its
 // file and its template, and a line here.
-var sections = []section{overviewSection, redundancySection, sourceSection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
+var sections = []section{overviewSection, redundancySection, topologySection, sourceSection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
 
 // section is one entry of the navigation.
 type section struct {
@@ -112,6 +112,8 @@ type reader struct {
 	// group is what every page shows of the group; overview sets it.
 	group *quoratev1.GetOverviewResponse
 	may   func(method string) bool
+	// form is what was posted to a change that is planned; empty at first.
+	form url.Values
 }
 
 // local is how pages read: without a leader they show what this member knows.

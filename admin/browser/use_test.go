@@ -36,6 +36,7 @@ func (b *tab) focus() string {
 
 // screens are all pages that can be looked at.
 var screens = []string{"/ui/", "/ui/redundancy", "/ui/redundancy/line-a", "/ui/members", "/ui/timeline", "/ui/devices", "/ui/origins", "/ui/sources",
+	"/ui/topology", "/ui/topology/set/line-a", "/ui/topology/yaml",
 	"/ui/redundancy/line-a/swap", "/ui/redundancy/line-a/maintenance?server=m1&active=true", "/ui/members/transfer?to=m2", "/ui/nothing"}
 
 // TestThePageInUse looks at everything in one browser and one group, since starting them is what takes time.
