@@ -212,7 +212,7 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, c change) {
 		return
 	}
 	s.outcomes.add(o.id, outcome{who: visitor(r).Name, text: made.text, revision: made.revision})
-	http.Redirect(w, r, made.back+"?"+url.Values{outcomeParam: {o.id}}.Encode(), http.StatusSeeOther)
+	http.Redirect(w, r, withQuery(made.back, url.Values{outcomeParam: {o.id}}), http.StatusSeeOther)
 }
 
 // refuse shows the form again, with why it was not done. Where that isn't known, the form keeps its request id, so that sending it again finds out.

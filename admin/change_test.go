@@ -237,7 +237,7 @@ func TestFormsThatAreNotRight(t *testing.T) {
 			t.Errorf("%s was called %d times", method, n)
 		}
 	}
-	large := s.do(t, http.MethodPost, maintain, url.Values{"request": {"r"}, "reason": {strings.Repeat("x", 64<<10)}})
+	large := s.do(t, http.MethodPost, maintain, url.Values{"request": {"r"}, "reason": {strings.Repeat("x", int(s.config.Limits.MaxFormBytes))}})
 	large.wants(t, http.StatusRequestEntityTooLarge, "The form can&#39;t be read")
 	s.get(t, "/ui/redundancy/line-a/maintenance?server=m9&active=true").wants(t, http.StatusNotFound, "set line-a has no server")
 	s.get(t, "/ui/redundancy/line-b/swap").wants(t, http.StatusNotFound, "no set line-b")

@@ -29,6 +29,7 @@ var functions = template.FuncMap{
 	"partitionURL": partitionURL,
 	"placementURL": placementURL,
 	"join":         func(list []string) string { return strings.Join(list, ", ") },
+	"symbols":      func() []*symbol { return symbols },
 	"bands":        func() []bandRow { return bandTable },
 	// clientKind says what a client of a kind does (PlannedClient.kind).
 	"clientKind": func(kind string) string { return clientKinds[kind] },

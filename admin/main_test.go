@@ -125,7 +125,9 @@ func choose(o *quoratev1.PartitionOverview, asked *quoratev1.PartitionSelection)
 	if asked.GetPartitions() == nil {
 		o.Partitions, o.NextPartition = nil, ""
 	}
-	if asked.GetMigrations() == nil {
+	if asked.GetMigrationSearch() != nil {
+		o.FoundMigrations = max(o.GetFoundMigrations(), uint64(len(o.GetMigrations())))
+	} else {
 		o.Migrations, o.NextMigration = nil, ""
 	}
 	if asked.GetPlacements() == nil {

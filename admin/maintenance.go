@@ -44,7 +44,7 @@ type maintenanceView struct {
 
 // maintain leads to what can be done about the maintenance of a server.
 func maintain(server *serverView) *action {
-	a := &action{ID: "maintenance-" + server.ID, Label: "Maintenance…", Dialog: true}
+	a := &action{ID: "maintenance-" + server.ID, Label: "Maintenance…", Of: server.ID, Dialog: true}
 	active := "true"
 	if server.Maintenance != nil {
 		a.Label, active = "End maintenance…", "false"

@@ -53,7 +53,7 @@ var originEnabledChange = change{
 
 // switchOrigin leads to disabling an origin that is enabled, and the other way round.
 func switchOrigin(o *quoratev1.Origin) *action {
-	a, enabled := &action{ID: "switch-" + o.GetId(), Label: "Enable…", Dialog: true}, "true"
+	a, enabled := &action{ID: "switch-" + o.GetId(), Label: "Enable…", Of: o.GetId(), Dialog: true}, "true"
 	if o.GetEnabled() {
 		a.Label, enabled = "Disable…", "false"
 	}

@@ -33,7 +33,7 @@ func newSetView(o *quoratev1.GetOverviewResponse, set *quoratev1.RedundantSet, r
 
 func readOverview(ctx context.Context, r *reader) ([]part, error) {
 	o, err := r.ask(ctx, &quoratev1.GetOverviewRequest{
-		LevelChanges: 1, Partitions: &quoratev1.PartitionSelection{Migrations: &quoratev1.PageSelection{Size: cardMigrations}},
+		LevelChanges: 1, Partitions: &quoratev1.PartitionSelection{MigrationSearch: &quoratev1.MigrationSearch{Size: cardMigrations}},
 	})
 	if err != nil {
 		return nil, err

@@ -19,15 +19,15 @@ var partitionSection = section{
 	screens: []screen{
 		{
 			pattern: partitionPath, title: func(arguments) string { return "Partitions" }, read: readPartitions, pause: partitionPause,
-			params: []string{"placement", "prefix", afterPartition, afterMigration, afterPlacement, afterInstance},
+			params: []string{"placement", "prefix", "contains", "phase", skipParam, afterPartition, afterPlacement, afterInstance},
 		},
 		// Between the two, since a partition may have any name, that of a page or a change, too.
 		{
 			pattern: partitionPath + "/id/{partition}", title: func(a arguments) string { return "Partition " + a["partition"] }, read: readPartition,
-			pause: partitionPause, params: []string{"partition"},
+			pause: partitionPause, params: []string{"partition", copyParam},
 		},
 	},
-	changes: []change{beginChange, cutoverChange, completeChange, abortChange, settingsChange},
+	changes: []change{beginChange, cutoverChange, completeChange, abortChange, abortManyChange, settingsChange},
 }
 
 // partitionPause is the least time between two renderings of a live page of partitions, of which a thousand may move in a second.
@@ -47,7 +47,6 @@ const (
 // Arguments that say after which id a page of a list begins.
 const (
 	afterPartition = "after"
-	afterMigration = "afterMigration"
 	afterPlacement = "afterPlacement"
 	afterInstance  = "afterInstance"
 )
@@ -118,7 +117,7 @@ func (r *partitionReader) partition(p *quoratev1.Partition) partitionView {
 			v.Write = ""
 		}
 	case r.may(quoratev1.PartitionService_BeginMigration_FullMethodName):
-		v.Begin = &action{ID: "begin-" + p.GetId(), Path: v.Path + "/begin", Label: "Migrate…"}
+		v.Begin = &action{ID: "begin-" + p.GetId(), Path: v.Path + "/begin", Label: "Migrate…", Of: p.GetId()}
 		if to := p.GetPreviousPlacement(); to != "" && to != p.GetPlacement() {
 			v.Reverse = &action{ID: "reverse-" + p.GetId(), Path: v.Path + "/begin?" + url.Values{"to": {to}}.Encode(), Label: "Reverse to " + to + "…"}
 		}
@@ -126,14 +125,9 @@ func (r *partitionReader) partition(p *quoratev1.Partition) partitionView {
 	return v
 }
 
-// pager leads through a list by pages.
-type pager struct {
-	// First leads back to the first page, empty on that; Next to the next one, empty on the last.
-	First, Next string
-}
-
 // pager makes the pager of a list whose argument is that.
-func (r *partitionReader) pager(argument, next string) (p pager) {
+func (r *partitionReader) pager(of, argument, next string) pager {
+	p := pager{Of: of}
 	if r.arguments[argument] != "" {
 		p.First = r.address(partitionPath, map[string]string{argument: ""})
 	}
@@ -150,13 +144,6 @@ type (
 		Partitions []partitionView
 		Total      uint64
 		Filtered   bool
-		Changes    bool
-	}
-	migrationList struct {
-		pager
-		Migrations []*migrationView
-		Total      uint64
-		Placement  string
 		Changes    bool
 	}
 	placementList struct {
@@ -184,16 +171,6 @@ type (
 	}
 )
 
-func (r *partitionReader) migrations() migrationList {
-	list := migrationList{Total: r.found.GetMigrationCount(), Placement: r.arguments["placement"], pager: r.pager(afterMigration, r.found.GetNextMigration())}
-	for _, p := range r.found.GetMigrations() {
-		v := r.migration(p)
-		list.Changes = list.Changes || v.Next != nil
-		list.Migrations = append(list.Migrations, v)
-	}
-	return list
-}
-
 func newSettingsView(s *quoratev1.PartitionSettings) settingsView {
 	return settingsView{
 		Barrier: lasts(s.GetDrainBarrier().AsDuration()), Least: lasts(s.GetMinDrainBarrier().AsDuration()),
@@ -205,9 +182,13 @@ func readPartitions(ctx context.Context, plain *reader) ([]part, error) {
 	page := func(size uint32, argument string) *quoratev1.PageSelection {
 		return &quoratev1.PageSelection{Size: size, Token: plain.arguments[argument]}
 	}
+	search, err := migrationSearch(plain.arguments, listedMigrations)
+	if err != nil {
+		return nil, err
+	}
 	r, err := plain.partitions(ctx, &quoratev1.PartitionSelection{
 		Placement: plain.arguments["placement"], Prefix: plain.arguments["prefix"],
-		Partitions: page(listedPartitions, afterPartition), Migrations: page(listedMigrations, afterMigration),
+		Partitions: page(listedPartitions, afterPartition), MigrationSearch: search,
 		Placements: page(listedPlacements, afterPlacement), Instances: page(listedInstances, afterInstance),
 	})
 	if err != nil {
@@ -215,23 +196,24 @@ func readPartitions(ctx context.Context, plain *reader) ([]part, error) {
 	}
 	filter := partitionFilter{Path: root + partitionPath, Given: r.arguments, Active: cmp.Or(r.arguments["placement"], r.arguments["prefix"]) != ""}
 	partitions := partitionList{
-		Total: r.found.GetPartitionCount(), Filtered: filter.Active, pager: r.pager(afterPartition, r.found.GetNextPartition()),
+		Total: r.found.GetPartitionCount(), Filtered: filter.Active, pager: r.pager("partitions", afterPartition, r.found.GetNextPartition()),
 		Changes: r.may(quoratev1.PartitionService_BeginMigration_FullMethodName),
 	}
 	for _, p := range r.found.GetPartitions() {
 		partitions.Partitions = append(partitions.Partitions, r.partition(p))
 	}
-	placements := placementList{Total: r.found.GetPlacementCount(), pager: r.pager(afterPlacement, r.found.GetNextPlacement())}
+	placements := placementList{Total: r.found.GetPlacementCount(), pager: r.pager("placements", afterPlacement, r.found.GetNextPlacement())}
 	for _, p := range r.found.GetPlacements() {
 		placements.Placements = append(placements.Placements, placementView{p, placementURL(p.GetId())})
 	}
-	instances := instanceList{Total: r.found.GetInstanceCount(), Instances: r.found.GetInstances(), pager: r.pager(afterInstance, r.found.GetNextInstance())}
+	instances := instanceList{Total: r.found.GetInstanceCount(), Instances: r.found.GetInstances(), pager: r.pager("instances", afterInstance, r.found.GetNextInstance())}
 	settings := newSettingsView(r.found.GetSettings())
 	if r.may(quoratev1.PartitionService_SetPartitionSettings_FullMethodName) {
-		settings.Change = &action{ID: "settings", Path: root + partitionPath + "/settings", Label: "Change…", Dialog: true}
+		settings.Change = &action{ID: "settings", Path: root + partitionPath + "/settings", Label: "Change…", Of: "the settings of partitions", Dialog: true}
 	}
 	return []part{
-		{template: "partition.head", data: r.found}, {template: "partition.migrations", data: r.migrations()},
+		{template: "partition.head", data: r.found}, {template: "migration.search", data: r.searchForm()},
+		{template: "migration.list", data: r.migrations(search)},
 		{template: "partition.placements", data: placements}, {template: "partition.filter", data: filter}, {template: "partition.list", data: partitions},
 		{template: "partition.instances", data: instances}, {template: "partition.settings", data: settings},
 	}, nil
@@ -273,7 +255,8 @@ func readPartition(ctx context.Context, plain *reader) ([]part, error) {
 	}
 	v := r.partition(r.found.GetPartition())
 	return []part{
-		{template: "partition.one", data: v}, {template: "partition.migration", data: v.Moving}, {template: "partition.state", data: v},
+		{template: "partition.one", data: v}, {template: "partition.migration", data: v.Moving},
+		{template: "migration.resume", data: r.resume(v)}, {template: "partition.state", data: v},
 		{template: "partition.history", data: history},
 	}, nil
 }
@@ -286,7 +269,7 @@ type partitionCard struct {
 }
 
 func (r *partitionReader) card() partitionCard {
-	card := partitionCard{PartitionOverview: r.found, More: r.found.GetNextMigration() != ""}
+	card := partitionCard{PartitionOverview: r.found, More: r.found.GetMigrationCount() > uint64(len(r.found.GetMigrations()))}
 	for _, p := range r.found.GetMigrations() {
 		card.Migrations = append(card.Migrations, r.migration(p))
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,7 +23,7 @@ const epochBase = "epoch"
 
 // beginChange begins a migration. It is a draft first, which is made by a form of its own; moving a partition back is a migration like any other.
 var beginChange = change{
-	pattern: partitionPath + "/id/{partition}/begin", params: []string{"partition", "to", "barrier", "servers", "early", "verify"},
+	pattern: partitionPath + "/id/{partition}/begin", params: []string{"partition", "to", "barrier", "servers", "early", "verify", copyParam},
 	method: quoratev1.PartitionService_BeginMigration_FullMethodName,
 	plan:   planBegin, make: makeBegin,
 }
@@ -127,7 +128,7 @@ func planBegin(ctx context.Context, r *reader) (plan, error) {
 		way = "back to " + d.To
 	}
 	made.Title += " " + way
-	made.Button = "Begin the migration"
+	made.Button, made.Command = "Begin the migration", beginCommand(r.arguments, t.Epoch)
 	made.Ask = fmt.Sprintf("%s begins to move %s. Writes go on at %s until the cutover.", t.Id, way, t.Placement)
 	return made, nil
 }
@@ -221,16 +222,24 @@ func makeBegin(ctx context.Context, r *reader, o order) (done, error) {
 		return done{}, err
 	}
 	p := answer.GetPartition()
-	return moved(p, answer.GetHeader(), "The migration of %s from %s to %s has begun.", p.GetId(), p.GetMigration().GetFrom(), p.GetMigration().GetTo()), nil
+	made := moved(p, answer.GetHeader(), "The migration of %s from %s to %s has begun.", p.GetId(), p.GetMigration().GetFrom(), p.GetMigration().GetTo())
+	if hook := r.arguments[copyParam]; hook != "" {
+		made.text += " Nothing copies yet: paste the command below into a shell."
+		made.back = withQuery(made.back, url.Values{copyParam: {hook}})
+	}
+	return made, nil
 }
 
-// planTransition plans a transition of a migration; made shows what it brings, where there is one.
-func planTransition(ctx context.Context, r *reader, method, title, template string, offer func(*plan, transitionView)) (plan, error) {
+// planTransition plans a transition of a migration, which verb names in templates and commands; offer says what it brings, where there is one.
+func planTransition(ctx context.Context, r *reader, method, title, verb string, offer func(*plan, transitionView)) (plan, error) {
 	_, t, err := r.transition(ctx, method, nil)
 	if err != nil {
 		return plan{}, err
 	}
-	made := plan{Title: fmt.Sprintf(title, t.Id), Template: template, Data: t, Back: t.Path, Based: t.Epoch, BasedOn: epochBase}
+	made := plan{
+		Title: fmt.Sprintf(title, t.Id), Template: "partition." + verb, Data: t, Back: t.Path, Based: t.Epoch, BasedOn: epochBase,
+		Command: commandLine("partition", verb, t.Id, "--expect-epoch", fmt.Sprint(t.Epoch)),
+	}
 	if t.Moving != nil {
 		offer(&made, t)
 	}
@@ -241,7 +250,7 @@ func planTransition(ctx context.Context, r *reader, method, title, template stri
 }
 
 func planCutover(ctx context.Context, r *reader) (plan, error) {
-	return planTransition(ctx, r, quoratev1.PartitionService_CutoverMigration_FullMethodName, "Cut %s over", "partition.cutover", func(made *plan, t transitionView) {
+	return planTransition(ctx, r, quoratev1.PartitionService_CutoverMigration_FullMethodName, "Cut %s over", "cutover", func(made *plan, t transitionView) {
 		waits := len(t.Moving.InTheWay) > 0 || t.Moving.GetVerificationRequired() && !t.Moving.GetVerified()
 		if t.Moving.Barrier.State == barrierAhead && !waits {
 			made.Button, made.Danger = "Stop the writes to "+t.Id, true
@@ -263,7 +272,7 @@ func makeCutover(ctx context.Context, r *reader, o order) (done, error) {
 }
 
 func planComplete(ctx context.Context, r *reader) (plan, error) {
-	return planTransition(ctx, r, quoratev1.PartitionService_CompleteMigration_FullMethodName, "Complete the migration of %s", "partition.complete", func(made *plan, t transitionView) {
+	return planTransition(ctx, r, quoratev1.PartitionService_CompleteMigration_FullMethodName, "Complete the migration of %s", "complete", func(made *plan, t transitionView) {
 		if t.Moving.Barrier.State == barrierPassed || t.Moving.Barrier.Early {
 			made.Button = "Make " + t.Moving.GetTo() + " the owner"
 		}
@@ -285,7 +294,7 @@ func makeComplete(ctx context.Context, r *reader, o order) (done, error) {
 }
 
 func planAbort(ctx context.Context, r *reader) (plan, error) {
-	return planTransition(ctx, r, quoratev1.PartitionService_AbortMigration_FullMethodName, "Abort the migration of %s", "partition.abort", func(made *plan, _ transitionView) {
+	return planTransition(ctx, r, quoratev1.PartitionService_AbortMigration_FullMethodName, "Abort the migration of %s", "abort", func(made *plan, _ transitionView) {
 		made.Button, made.Danger = "Abort the migration", true
 	})
 }
@@ -311,7 +320,7 @@ func planSettings(ctx context.Context, r *reader) (plan, error) {
 	}
 	return plan{
 		Title: "Change what holds for all partitions", Template: "partition.settingsPlan", Data: newSettingsView(p.found.GetSettings()), Inputs: "partition.settingsInputs",
-		Button: "Change the settings", Back: root + partitionPath,
+		Button: "Change the settings", Back: root + partitionPath, Command: settingsCommand(p.found.GetSettings()),
 	}, nil
 }
 

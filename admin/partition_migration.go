@@ -21,6 +21,8 @@ type migrationView struct {
 	// Next is the next transition, and Abort gives the migration up; nil where whoever asks may not.
 	Next  *step
 	Abort *action
+	// Pick is the name of the box that selects it in a list; empty where there is none.
+	Pick string
 }
 
 // progress is how far a copy is.
@@ -70,7 +72,7 @@ func (r *partitionReader) migration(p *quoratev1.Partition) *migrationView {
 		v.Next = r.cutover(v)
 	}
 	if r.may(quoratev1.PartitionService_AbortMigration_FullMethodName) {
-		v.Abort = &action{ID: "abort-" + v.ID, Path: v.Path + "/abort", Label: "Abort…", Danger: true, Dialog: true}
+		v.Abort = &action{ID: "abort-" + v.ID, Path: v.Path + "/abort", Label: "Abort…", Of: v.ID, Danger: true, Dialog: true}
 	}
 	return v
 }
@@ -130,7 +132,7 @@ func (r *partitionReader) cutover(v *migrationView) *step {
 	if !r.may(quoratev1.PartitionService_CutoverMigration_FullMethodName) {
 		return nil
 	}
-	s := &step{action: action{ID: "cutover-" + v.ID, Path: v.Path + "/cutover", Label: "Cut over…", Dialog: true}}
+	s := &step{action: action{ID: "cutover-" + v.ID, Path: v.Path + "/cutover", Label: "Cut over…", Of: v.ID, Dialog: true}}
 	switch {
 	case len(v.InTheWay) > 0:
 		s.Waits = "waits for the apply of " + v.InTheWay[0].GetKey().GetServer()
@@ -144,7 +146,7 @@ func (r *partitionReader) complete(v *migrationView) *step {
 	if !r.may(quoratev1.PartitionService_CompleteMigration_FullMethodName) {
 		return nil
 	}
-	s := &step{action: action{ID: "complete-" + v.ID, Path: v.Path + "/complete", Label: "Complete…", Dialog: true}}
+	s := &step{action: action{ID: "complete-" + v.ID, Path: v.Path + "/complete", Label: "Complete…", Of: v.ID, Dialog: true}}
 	switch {
 	case v.Barrier.State == barrierPassed:
 	case v.Barrier.Early:

@@ -54,25 +54,29 @@ var partitionChanges = []changeThere{
 		[]string{
 			"Draft: move p1 back to north", "<strong>Begin</strong> epoch 8", "<strong>Cutover</strong> epoch 9: nobody may write", "45 s <span class=\"muted\">· the partition&#39;s own</span>",
 			"<strong>Complete</strong> epoch 10", "1 registered instance", "2.364 s at most", "after 5 s, once all registered instances", "refused until it was reported as verified",
-			"is a new placement", "based on epoch 7",
+			"is a new placement", "based on epoch 7", "quorate partition begin p1 --to north --require-verification --early --expect-epoch 7",
 		},
 		url.Values{"note": {"back home"}}, "The migration of p1 from east to north has begun. Epoch 8.",
 	},
 	{
 		"/ui/partitions/id/p2/cutover", cutoverMethod,
-		[]string{"Cut p2 over", "From epoch 4 on nobody may write", "the drain barrier of 30 s begins", "30 %", "The copy was not reported as complete", "Stop the writes to p2"},
+		[]string{"Cut p2 over", "From epoch 4 on nobody may write", "the drain barrier of 30 s begins", "30 %", "The copy was not reported as complete", "Stop the writes to p2",
+			"quorate partition cutover p2 --expect-epoch 3"},
 		url.Values{"note": {"quiet hour"}}, "p2 is in cutover",
 	},
 	{
-		"/ui/partitions/id/p3/complete", completeMethod, []string{"Complete the migration of p3", "The drain barrier of 30 s has passed", "Make west the owner"}, nil,
+		"/ui/partitions/id/p3/complete", completeMethod, []string{"Complete the migration of p3", "The drain barrier of 30 s has passed", "Make west the owner",
+			"quorate partition complete p3 --expect-epoch 4"}, nil,
 		"p3 is at west. Epoch 5.",
 	},
 	{
-		"/ui/partitions/id/p4/abort", abortMethod, []string{"Abort the migration of p4", "is the only owner", "Another cutover begins another whole barrier"}, nil,
+		"/ui/partitions/id/p4/abort", abortMethod, []string{"Abort the migration of p4", "is the only owner", "Another cutover begins another whole barrier",
+			"quorate partition abort p4 --expect-epoch 4"}, nil,
 		"The migration is aborted: p4 stays at east. Epoch 5.",
 	},
 	{
-		"/ui/partitions/settings", settingsMethod, []string{"Change what holds for all partitions", "now 30 s", "now 20 s", "now 5 s", "now 2 s"},
+		"/ui/partitions/settings", settingsMethod, []string{"Change what holds for all partitions", "now 30 s", "now 20 s", "now 5 s", "now 2 s",
+			"quorate partition settings set --drain-barrier 30s --min-drain-barrier 20s --early-floor 5s --gate-ttl 2s"},
 		url.Values{"drain_barrier": {"45s"}}, "Drain barrier 30 s, never below 20 s; early floor 5 s; gate leases of 2 s.",
 	},
 }
@@ -87,7 +91,7 @@ func TestThePageOfPartitions(t *testing.T) {
 	)
 	page.lacks(t, "Cut over", "Complete…", "Complete early", "Migrate…", "Change…", "Abort", "<button type=\"button\"", "method=\"post\"")
 	reads := s.called(quoratev1.OverviewService_GetOverview_FullMethodName)
-	if got := reads[0].request.(*quoratev1.GetOverviewRequest).GetPartitions(); got.GetPartitions().GetSize() != listedPartitions || got.GetMigrations().GetSize() != listedMigrations ||
+	if got := reads[0].request.(*quoratev1.GetOverviewRequest).GetPartitions(); got.GetPartitions().GetSize() != listedPartitions || got.GetMigrationSearch().GetSize() != listedMigrations ||
 		got.GetPlacements().GetSize() != listedPlacements || got.GetInstances().GetSize() != listedInstances {
 		t.Errorf("asked for %v", got)
 	}
@@ -98,23 +102,30 @@ func TestPartitionsArePagedAndFiltered(t *testing.T) {
 	s := serve(t, viewer, Limits{})
 	s.set(func(o *quoratev1.GetOverviewResponse) {
 		p := o.Partitions
-		p.NextPartition, p.NextMigration, p.NextPlacement, p.NextInstance = "p1", "p5", "west", "gateway-1"
+		p.NextPartition, p.FoundMigrations, p.NextPlacement, p.NextInstance = "p1", 1000, "west", "gateway-1"
 	})
-	s.get(t, "/ui/partitions?placement=east&prefix=p&after=p0&afterMigration=p0").wants(t, http.StatusOK,
-		`href="/ui/partitions?after=p1&amp;afterMigration=p0&amp;placement=east&amp;prefix=p">More`, `href="/ui/partitions?after=p0&amp;afterMigration=p5&amp;placement=east&amp;prefix=p">More`,
-		`afterPlacement=west&amp;placement=east`, `afterInstance=gateway-1`, `href="/ui/partitions?afterMigration=p0&amp;placement=east&amp;prefix=p">To the first`,
-		`name="prefix" type="search" maxlength="64" autocomplete="off" spellcheck="false" value="p"`, "from or to <span class=\"id\">east</span>")
-	got := s.called(quoratev1.OverviewService_GetOverview_FullMethodName)[0].request.(*quoratev1.GetOverviewRequest).GetPartitions()
-	if got.GetPlacement() != "east" || got.GetPrefix() != "p" || got.GetPartitions().GetToken() != "p0" || got.GetMigrations().GetToken() != "p0" || got.GetPlacements().GetToken() != "" {
+	s.get(t, "/ui/partitions?placement=east&prefix=p&after=p0&skip=20").wants(t, http.StatusOK,
+		`href="/ui/partitions?after=p1&amp;placement=east&amp;prefix=p&amp;skip=20">More`, `href="/ui/partitions?after=p0&amp;placement=east&amp;prefix=p&amp;skip=24">More`,
+		`afterPlacement=west&amp;placement=east`, `afterInstance=gateway-1`, `href="/ui/partitions?placement=east&amp;prefix=p&amp;skip=20">To the first`,
+		`name="prefix" type="search" maxlength="64" autocomplete="off" spellcheck="false" value="p"`, "21 to 24 of 1,000")
+	s.get(t, "/ui/partitions?contains=Tank+&phase=cutover").wants(t, http.StatusOK, "1,000 found", "<option selected>cutover")
+	reads := s.called(quoratev1.OverviewService_GetOverview_FullMethodName)
+	got := reads[0].request.(*quoratev1.GetOverviewRequest).GetPartitions()
+	if got.GetPlacement() != "east" || got.GetPrefix() != "p" || got.GetPartitions().GetToken() != "p0" || got.GetMigrationSearch().GetSkip() != 20 || got.GetPlacements().GetToken() != "" {
 		t.Errorf("asked for %v", got)
 	}
+	if got := reads[1].request.(*quoratev1.GetOverviewRequest).GetPartitions().GetMigrationSearch(); got.GetContains() != "tank" || got.GetPhase() != searchedPhases["cutover"] {
+		t.Errorf("asked for %v", got)
+	}
+	s.get(t, "/ui/partitions?phase=active").wants(t, http.StatusBadRequest, "<code>phase</code>")
+	s.get(t, "/ui/partitions?skip=-1").wants(t, http.StatusBadRequest, "<code>skip</code>")
 	// A page may be empty and not be the last.
 	s.set(func(o *quoratev1.GetOverviewResponse) { o.Partitions.Partitions, o.Partitions.Migrations = nil, nil })
 	s.get(t, "/ui/partitions?placement=east").wants(t, http.StatusOK, "None of the first 100,000", ">More</a>")
 	s.set(func(o *quoratev1.GetOverviewResponse) {
-		o.Partitions.NextPartition, o.Partitions.NextMigration = "", ""
+		o.Partitions.NextPartition, o.Partitions.FoundMigrations = "", 0
 	})
-	s.get(t, "/ui/partitions?placement=east").wants(t, http.StatusOK, "No partition matches.", "Nothing migrates from or to east.")
+	s.get(t, "/ui/partitions?placement=east").wants(t, http.StatusOK, "No partition matches.", "No migration matches.")
 	s.set(func(o *quoratev1.GetOverviewResponse) { o.Partitions = &quoratev1.PartitionOverview{} })
 	s.get(t, "/ui/partitions").wants(t, http.StatusOK, "There are no partitions yet.", "quorate partition create", "No instance is registered.", "No placement owns a partition.")
 	s.get(t, "/ui/").lacks(t, "partitions-title")

@@ -213,7 +213,9 @@ type serverView struct {
 // action is a way to a change.
 type action struct {
 	ID, Path, Label string
-	Danger          bool
+	// Of is what it is about. A screen reader says it after the label, so that no two that lead to different places sound the same.
+	Of     string
+	Danger bool
 	// Dialog says that it opens beside the page, and not in its place.
 	Dialog bool
 }

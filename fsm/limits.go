@@ -46,7 +46,7 @@ const (
 	MaxOutputBytes = 4096
 
 	// MaxServing is the most serving rights. Those of servers that have left their sets count until they are released or have lapsed.
-	MaxServing = 256
+	MaxServing = MaxMembers
 
 	// MaxLevelChanges is how many changes of level are kept for each server.
 	MaxLevelChanges = 256
@@ -62,8 +62,12 @@ const (
 	MinStandIn = 200
 	MaxStandIn = 254
 
-	// MaxMembers is the most members of the group, learners included.
-	MaxMembers = 256
+	// MaxMembers is the most members of the group, learners included: MaxSets sets of three servers, and witnesses. See State.MemberLimit.
+	MaxMembers = 512
+	// formerMaxMembers is MaxMembers and MaxServing before AlarmVersion.
+	formerMaxMembers = 256
+	// MaxOriginMembers is the most members that an origin may name.
+	MaxOriginMembers = 256
 
 	// MaxPartitions is the most partitions of the group. One takes some 110 bytes.
 	MaxPartitions = 1 << 21

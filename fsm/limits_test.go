@@ -127,17 +127,34 @@ func TestEndedLeasesAreBounded(t *testing.T) {
 	roundTrip(t, s)
 }
 
-// TestMembersAreBounded syncs one member too many.
+// TestMembersAreBounded syncs one member too many: while some member is of an older version, and when none is.
 func TestMembersAreBounded(t *testing.T) {
-	ids := make([]string, MaxMembers+1)
-	for i := range ids {
-		ids[i] = fmt.Sprint("m", i)
-	}
 	s := New()
-	outcomes, _ := apply(t, s, 0, sync(ids...), sync(ids[:MaxMembers]...))
-	if RefusalOf(outcomes[0]).GetReason() != ReasonInvalidMembers || RefusalOf(outcomes[1]) != nil || len(s.Members()) != MaxMembers {
-		t.Errorf("%v, %v, %d members", outcomes[0], outcomes[1], len(s.Members()))
+	takes := func(n int, want bool) {
+		t.Helper()
+		group := &logv1.SyncMembers{}
+		for i := range n {
+			group.Members = append(group.Members, &logv1.SyncMembers_Member{Id: fmt.Sprint("m", i), RaftAddress: fmt.Sprint("m", i, ":7301"), Voter: i == 0})
+		}
+		outcomes, _ := apply(t, s, 0, &logv1.Command{Body: &logv1.Command_SyncMembers{SyncMembers: group}})
+		if refused := RefusalOf(outcomes[0]); (refused == nil) != want || (len(s.Members()) == n) != want {
+			t.Fatalf("%d members at command version %d: %v, and there are %d", n, s.CommandVersion(), refused, len(s.Members()))
+		}
 	}
+	takes(formerMaxMembers+1, false)
+	takes(formerMaxMembers, true)
+	accepted(t, s, 0, announce("m0", AlarmVersion-1))
+	takes(formerMaxMembers+1, false)
+	accepted(t, s, 0, announce("m0", AlarmVersion))
+	takes(MaxMembers+1, false)
+	takes(MaxMembers, true)
+	roundTrip(t, s)
+	// An older member that has joined stops the growth, and not its own removal.
+	accepted(t, s, 0, announce(fmt.Sprint("m", MaxMembers-2), AlarmVersion-1))
+	takes(MaxMembers-1, true)
+	takes(MaxMembers, false)
+	takes(MaxMembers-2, true)
+	takes(MaxMembers, true)
 }
 
 // TestCommandVersion is the lowest that any member of the group has announced.

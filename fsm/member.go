@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -48,11 +49,21 @@ const (
 // Departed says whether a member has left the group and is kept only because the current topology names it.
 func Departed(m *logv1.MemberRecord) bool { return m.GetRaftAddress() == "" }
 
+// MemberLimit is how many members, and how many serving rights, the group may have now: an older member would refuse more than it knows of.
+func (s *State) MemberLimit() int {
+	if s.CommandVersion() < AlarmVersion {
+		return formerMaxMembers
+	}
+	return MaxMembers
+}
+
 // syncMembers makes the members those of Raft's configuration.
 func (a *application) syncMembers(c *logv1.SyncMembers) (*logv1.Outcome, *Refusal) {
 	wanted := tree.New[string, *logv1.SyncMembers_Member](strings.Compare)
-	if n := len(c.GetMembers()); n == 0 || n > MaxMembers {
-		return nil, invalid(ReasonInvalidMembers, "members", "there are %d members, and a group has 1 to %d", n, MaxMembers)
+	// The limit falls when an older member joins; a group that is above it then must still be able to remove that one.
+	limit := max(a.MemberLimit(), len(slices.DeleteFunc(a.Members(), Departed)))
+	if n := len(c.GetMembers()); n == 0 || n > limit {
+		return nil, invalid(ReasonInvalidMembers, "members", "there are %d members, and a group has 1 to %d", n, limit)
 	}
 	for i, m := range c.GetMembers() {
 		field := fmt.Sprintf("members[%d]", i)

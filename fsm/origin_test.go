@@ -74,7 +74,7 @@ func TestOriginRules(t *testing.T) {
 		{nfsOrigin, `role: "member"`, "role"},
 		{nfsOrigin, `members: ["m1", "M2"]`, "members[1]"},
 		{nfsOrigin, `members: ["m1", "m1"]`, "members[1]"},
-		{nfsOrigin, strings.Repeat(`members: "m" `, MaxMembers+1), "members"},
+		{nfsOrigin, strings.Repeat(`members: "m" `, MaxOriginMembers+1), "members"},
 		{localOrigin, `members: "m2"`, "members"},
 		{`id: "a" type: "local" local { path: "/a" }`, ``, "members"},
 		{nfsOrigin, `health { interval { nanos: 100000000 } timeout { seconds: 60 } failures: 100 } relist_interval { seconds: 86400 }`, ""},

@@ -89,7 +89,7 @@ func normalOrigin(field string, from *quoratev1.Origin) (*quoratev1.Origin, *Ref
 func (v *originChecker) members(o *quoratev1.Origin) {
 	members := o.GetMembers()
 	v.need(o.GetType() != "local" || len(members) == 1, "members", "a local origin is a directory of one member: name exactly one")
-	v.need(len(members) <= MaxMembers, "members", "%d members are more than the %d allowed", len(members), MaxMembers)
+	v.need(len(members) <= MaxOriginMembers, "members", "%d members are more than the %d allowed", len(members), MaxOriginMembers)
 	for i := 0; i < len(members) && v.refusal == nil; i++ {
 		field := fmt.Sprintf("members[%d]", i)
 		v.need(validID(members[i]), field, "%s is no member id: %s", quote(members[i]), idForm)

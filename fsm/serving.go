@@ -66,7 +66,7 @@ func (a *application) assignServing(c *logv1.AssignServing) (*logv1.Outcome, *Re
 		}
 	}
 	own, again := a.Serving(c.GetServer())
-	if n := a.servings.byServer.Len() - len(conflicts); !again && n >= MaxServing {
+	if n := a.servings.byServer.Len() - len(conflicts); !again && n >= a.MemberLimit() {
 		return nil, refuse(logv1.Kind_KIND_EXHAUSTED, ReasonTooManyServing, "server", "there are %d serving rights, and more are not allowed", n)
 	}
 	for _, v := range conflicts {

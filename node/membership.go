@@ -94,8 +94,12 @@ func (n *Node) refuseChange(req *peerv1.ChangeMembershipRequest) error {
 		}
 		if s, ok := n.server(l.Id); ok && s.Suffrage == raft.Voter && string(s.Address) == l.RaftAddress {
 			return &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("%s is a voter already; if it lost its disk, run `quorate member replace %[1]s`", l.Id)}
-		} else if !ok && len(n.servers()) >= fsm.MaxMembers {
-			return &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("a group has at most %d members: remove one first", fsm.MaxMembers)}
+		} else if limit := n.machine.latest.Load().state.MemberLimit(); !ok && len(n.servers()) >= limit {
+			way := "remove one first"
+			if limit < fsm.MaxMembers {
+				way += fmt.Sprintf(", or upgrade all of them, which makes room for %d", fsm.MaxMembers)
+			}
+			return &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("a group has at most %d members: %s", limit, way)}
 		}
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"quorate/fsm"
 	"quorate/pki"
 	"quorate/places"
 	peerv1 "quorate/proto/quorate/peer/v1"
@@ -24,13 +25,14 @@ import (
 
 const (
 	// maxConnections bounds the connections that other members have open to the raft port; maxPendingConnections those of whoever else.
-	maxConnections = 512
+	// A member has two for its questions, and may have one for raft and one that waits for this process to end.
+	maxConnections = 4 * fsm.MaxMembers
 	// handshakeTimeout bounds the time from accepting a connection to the end of its handshake.
 	handshakeTimeout = 5 * time.Second
 	// answerTimeout bounds the wait for the last answers to other members when this one stops.
 	answerTimeout = time.Second
 	// maxPeers bounds the members that this one has clients for.
-	maxPeers = 64
+	maxPeers = fsm.MaxMembers
 	// rpcsInFlight lets appended entries, and the empty ones that follow each Timing.Commit, flow on while answers are under way: with the two of
 	// raft's default a follower 100 ms away would hear from its leader only once in a round trip.
 	rpcsInFlight = 128

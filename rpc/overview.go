@@ -96,7 +96,11 @@ func partitionOverview(state *fsm.State, s *quoratev1.PartitionSelection, bytes 
 		found, last, more := state.PartitionPage(page.GetToken(), s.GetPrefix(), s.GetPlacement(), int(page.GetSize()))
 		answer.Partitions, answer.NextPartition = cutPage(found, last, more, bytes)
 	}
-	if page := s.GetMigrations(); page != nil {
+	if search := s.GetMigrationSearch(); search != nil {
+		filter := fsm.MigrationFilter{Contains: search.GetContains(), Placement: s.GetPlacement(), Phase: search.GetPhase()}
+		found, all, inCutover := state.SearchMigrations(filter, int(search.GetSkip()), int(search.GetSize()))
+		answer.Migrations, answer.FoundMigrations, answer.FoundInCutover = found[:fitting(found, bytes)], uint64(all), uint64(inCutover)
+	} else if page := s.GetMigrations(); page != nil {
 		found, last, more := state.MigrationPage(page.GetToken(), s.GetPlacement(), int(page.GetSize()))
 		answer.Migrations, answer.NextMigration = cutPage(found, last, more, bytes)
 	}

@@ -126,7 +126,7 @@ func (o *options) completePartitions(limit int) cobra.CompletionFunc {
 
 // completeMigrating offers the ids of partitions that migrate.
 func (o *options) completeMigrating(cmd *cobra.Command, arguments []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	if len(arguments) > 0 {
+	if cmd.ValidateArgs(append(slices.Clone(arguments), begun)) != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return o.offer(cmd, begun, func(ctx context.Context, group *connection) ([]cobra.Completion, error) {

@@ -95,26 +95,30 @@ func newPartitionPlacements(o *options) *cobra.Command {
 
 func newPartitionMigrations(o *options) *cobra.Command {
 	var watch bool
-	request := &quoratev1.ListMigrationsRequest{PageSize: pageSize}
+	search := &migrationSearch{}
 	cmd := &cobra.Command{
 		Use:   "migrations",
 		Short: "List the partitions that migrate, with what is left of each drain barrier",
+		Long:  "The table has those in cutover first, where nobody may write, and then the oldest. JSON and YAML are in order of the ids.",
 		Args:  cobra.NoArgs,
 	}
 	read := addReadFlags(cmd)
 	addWatchFlag(cmd, &watch)
-	cmd.Flags().StringVar(&request.Placement, "placement", "", "only those from or to this `PLACEMENT`")
-	must(cmd.RegisterFlagCompletionFunc("placement", o.completePlacements))
+	search.add(o, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var err error
-		if request.Read, err = read.options(); err != nil {
+		options, err := read.options()
+		if err != nil {
+			return err
+		}
+		filter, err := search.filter()
+		if err != nil {
 			return err
 		}
 		return o.partition(func(client quoratev1.PartitionServiceClient) error {
 			return showChanges(cmd.Context(), o, watch, func(ctx context.Context) (*quoratev1.ListMigrationsResponse, error) {
-				return allMigrations(ctx, client, proto.CloneOf(request))
+				return findMigrations(ctx, client, options, filter)
 			}, func(p *printer, answer *quoratev1.ListMigrationsResponse) {
-				printMigrations(p, answer.GetPartitions()...)
+				printMigrations(p, urgentFirst(answer.GetPartitions())...)
 			})
 		})
 	}

@@ -257,13 +257,6 @@ func newPartitionComplete(o *options) *cobra.Command {
 		})
 }
 
-func newPartitionAbort(o *options) *cobra.Command {
-	return newStep(o, "abort ID", "Give a migration up: the old placement is the only owner, and writes go on there",
-		func(ctx context.Context, client quoratev1.PartitionServiceClient, id, partition string, f *changeFlags) (moved, error) {
-			return client.AbortMigration(ctx, &quoratev1.AbortMigrationRequest{RequestId: id, Partition: partition, ExpectedEpoch: f.expect, Note: f.note})
-		})
-}
-
 // newStep is one step of a migration.
 func newStep(o *options, use, short string,
 	do func(ctx context.Context, client quoratev1.PartitionServiceClient, id, partition string, f *changeFlags) (moved, error),

@@ -104,12 +104,14 @@ type PartitionSelection struct {
 	// Only partitions whose id begins so.
 	Prefix string `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// A page of partitions may be empty and have a successor, as in ListPartitions.
-	Partitions    *PageSelection `protobuf:"bytes,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	Migrations    *PageSelection `protobuf:"bytes,5,opt,name=migrations,proto3" json:"migrations,omitempty"`
-	Placements    *PageSelection `protobuf:"bytes,6,opt,name=placements,proto3" json:"placements,omitempty"`
-	Instances     *PageSelection `protobuf:"bytes,7,opt,name=instances,proto3" json:"instances,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions *PageSelection `protobuf:"bytes,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Migrations *PageSelection `protobuf:"bytes,5,opt,name=migrations,proto3" json:"migrations,omitempty"`
+	Placements *PageSelection `protobuf:"bytes,6,opt,name=placements,proto3" json:"placements,omitempty"`
+	Instances  *PageSelection `protobuf:"bytes,7,opt,name=instances,proto3" json:"instances,omitempty"`
+	// Migrations in the order in which they need a look; it takes the place of migrations.
+	MigrationSearch *MigrationSearch `protobuf:"bytes,8,opt,name=migration_search,json=migrationSearch,proto3" json:"migration_search,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PartitionSelection) Reset() {
@@ -191,6 +193,85 @@ func (x *PartitionSelection) GetInstances() *PageSelection {
 	return nil
 }
 
+func (x *PartitionSelection) GetMigrationSearch() *MigrationSearch {
+	if x != nil {
+		return x.MigrationSearch
+	}
+	return nil
+}
+
+// MigrationSearch finds migrations: first those in cutover, where nobody may write, the longest there first; then those that drain, the oldest first.
+type MigrationSearch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only those whose partition's id contains this.
+	Contains string `protobuf:"bytes,1,opt,name=contains,proto3" json:"contains,omitempty"`
+	// Only those in this phase.
+	Phase PartitionPhase `protobuf:"varint,2,opt,name=phase,proto3,enum=quorate.v1.PartitionPhase" json:"phase,omitempty"`
+	// How many of the first are left out.
+	Skip          uint32 `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
+	Size          uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MigrationSearch) Reset() {
+	*x = MigrationSearch{}
+	mi := &file_quorate_v1_overview_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MigrationSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MigrationSearch) ProtoMessage() {}
+
+func (x *MigrationSearch) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_overview_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MigrationSearch.ProtoReflect.Descriptor instead.
+func (*MigrationSearch) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *MigrationSearch) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
+func (x *MigrationSearch) GetPhase() PartitionPhase {
+	if x != nil {
+		return x.Phase
+	}
+	return PartitionPhase_PARTITION_PHASE_UNSPECIFIED
+}
+
+func (x *MigrationSearch) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+func (x *MigrationSearch) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 // PageSelection is a page of a list.
 type PageSelection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -203,7 +284,7 @@ type PageSelection struct {
 
 func (x *PageSelection) Reset() {
 	*x = PageSelection{}
-	mi := &file_quorate_v1_overview_proto_msgTypes[2]
+	mi := &file_quorate_v1_overview_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +296,7 @@ func (x *PageSelection) String() string {
 func (*PageSelection) ProtoMessage() {}
 
 func (x *PageSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_overview_proto_msgTypes[2]
+	mi := &file_quorate_v1_overview_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +309,7 @@ func (x *PageSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageSelection.ProtoReflect.Descriptor instead.
 func (*PageSelection) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PageSelection) GetSize() uint32 {
@@ -270,7 +351,7 @@ type GetOverviewResponse struct {
 
 func (x *GetOverviewResponse) Reset() {
 	*x = GetOverviewResponse{}
-	mi := &file_quorate_v1_overview_proto_msgTypes[3]
+	mi := &file_quorate_v1_overview_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +363,7 @@ func (x *GetOverviewResponse) String() string {
 func (*GetOverviewResponse) ProtoMessage() {}
 
 func (x *GetOverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_overview_proto_msgTypes[3]
+	mi := &file_quorate_v1_overview_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +376,7 @@ func (x *GetOverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOverviewResponse.ProtoReflect.Descriptor instead.
 func (*GetOverviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetOverviewResponse) GetHeader() *ResponseHeader {
@@ -395,13 +476,16 @@ type PartitionOverview struct {
 	NextPlacement string       `protobuf:"bytes,12,opt,name=next_placement,json=nextPlacement,proto3" json:"next_placement,omitempty"`
 	Instances     []*Instance  `protobuf:"bytes,13,rep,name=instances,proto3" json:"instances,omitempty"`
 	NextInstance  string       `protobuf:"bytes,14,opt,name=next_instance,json=nextInstance,proto3" json:"next_instance,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// How many migrations the search found, skipped ones included, and how many of them are in cutover.
+	FoundMigrations uint64 `protobuf:"varint,15,opt,name=found_migrations,json=foundMigrations,proto3" json:"found_migrations,omitempty"`
+	FoundInCutover  uint64 `protobuf:"varint,16,opt,name=found_in_cutover,json=foundInCutover,proto3" json:"found_in_cutover,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PartitionOverview) Reset() {
 	*x = PartitionOverview{}
-	mi := &file_quorate_v1_overview_proto_msgTypes[4]
+	mi := &file_quorate_v1_overview_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +497,7 @@ func (x *PartitionOverview) String() string {
 func (*PartitionOverview) ProtoMessage() {}
 
 func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_overview_proto_msgTypes[4]
+	mi := &file_quorate_v1_overview_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +510,7 @@ func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionOverview.ProtoReflect.Descriptor instead.
 func (*PartitionOverview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PartitionOverview) GetPartitionCount() uint64 {
@@ -527,6 +611,20 @@ func (x *PartitionOverview) GetNextInstance() string {
 	return ""
 }
 
+func (x *PartitionOverview) GetFoundMigrations() uint64 {
+	if x != nil {
+		return x.FoundMigrations
+	}
+	return 0
+}
+
+func (x *PartitionOverview) GetFoundInCutover() uint64 {
+	if x != nil {
+		return x.FoundInCutover
+	}
+	return 0
+}
+
 var File_quorate_v1_overview_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_overview_proto_rawDesc = "" +
@@ -539,7 +637,7 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\rlevel_changes\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\x80\x02R\flevelChanges\x12>\n" +
 	"\n" +
 	"partitions\x18\x04 \x01(\v2\x1e.quorate.v1.PartitionSelectionR\n" +
-	"partitions\"\xc7\x03\n" +
+	"partitions\"\x8f\x04\n" +
 	"\x12PartitionSelection\x12C\n" +
 	"\tpartition\x18\x01 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\tpartition\x12C\n" +
 	"\tplacement\x18\x02 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\tplacement\x12=\n" +
@@ -553,7 +651,14 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\n" +
 	"placements\x18\x06 \x01(\v2\x19.quorate.v1.PageSelectionR\n" +
 	"placements\x127\n" +
-	"\tinstances\x18\a \x01(\v2\x19.quorate.v1.PageSelectionR\tinstances\"l\n" +
+	"\tinstances\x18\a \x01(\v2\x19.quorate.v1.PageSelectionR\tinstances\x12F\n" +
+	"\x10migration_search\x18\b \x01(\v2\x1b.quorate.v1.MigrationSearchR\x0fmigrationSearch\"\xa6\x01\n" +
+	"\x0fMigrationSearch\x12#\n" +
+	"\bcontains\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18@R\bcontains\x12:\n" +
+	"\x05phase\x18\x02 \x01(\x0e2\x1a.quorate.v1.PartitionPhaseB\b\xbaH\x05\x82\x01\x02\x10\x01R\x05phase\x12\x12\n" +
+	"\x04skip\x18\x03 \x01(\rR\x04skip\x12\x1e\n" +
+	"\x04size\x18\x04 \x01(\rB\n" +
+	"\xbaH\a*\x05\x18\xe8\a(\x01R\x04size\"l\n" +
 	"\rPageSelection\x12\x1e\n" +
 	"\x04size\x18\x01 \x01(\rB\n" +
 	"\xbaH\a*\x05\x18\xe8\a(\x01R\x04size\x12;\n" +
@@ -573,7 +678,7 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"partitions\x18\t \x01(\v2\x1d.quorate.v1.PartitionOverviewR\n" +
 	"partitions\x12/\n" +
 	"\bsilences\x18< \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x12H\n" +
-	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\x98\x05\n" +
+	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\xed\x05\n" +
 	"\x11PartitionOverview\x12'\n" +
 	"\x0fpartition_count\x18\x01 \x01(\x04R\x0epartitionCount\x12'\n" +
 	"\x0fplacement_count\x18\x02 \x01(\x04R\x0eplacementCount\x12'\n" +
@@ -595,7 +700,9 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"placements\x12%\n" +
 	"\x0enext_placement\x18\f \x01(\tR\rnextPlacement\x122\n" +
 	"\tinstances\x18\r \x03(\v2\x14.quorate.v1.InstanceR\tinstances\x12#\n" +
-	"\rnext_instance\x18\x0e \x01(\tR\fnextInstance2i\n" +
+	"\rnext_instance\x18\x0e \x01(\tR\fnextInstance\x12)\n" +
+	"\x10found_migrations\x18\x0f \x01(\x04R\x0ffoundMigrations\x12(\n" +
+	"\x10found_in_cutover\x18\x10 \x01(\x04R\x0efoundInCutover2i\n" +
 	"\x0fOverviewService\x12V\n" +
 	"\vGetOverview\x12\x1e.quorate.v1.GetOverviewRequest\x1a\x1f.quorate.v1.GetOverviewResponse\"\x06\x8a\xb5\x18\x02\b\x01B$Z\"quorate/proto/quorate/v1;quoratev1b\x06proto3"
 
@@ -611,60 +718,64 @@ func file_quorate_v1_overview_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_overview_proto_rawDescData
 }
 
-var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_quorate_v1_overview_proto_goTypes = []any{
 	(*GetOverviewRequest)(nil),    // 0: quorate.v1.GetOverviewRequest
 	(*PartitionSelection)(nil),    // 1: quorate.v1.PartitionSelection
-	(*PageSelection)(nil),         // 2: quorate.v1.PageSelection
-	(*GetOverviewResponse)(nil),   // 3: quorate.v1.GetOverviewResponse
-	(*PartitionOverview)(nil),     // 4: quorate.v1.PartitionOverview
-	(*ReadOptions)(nil),           // 5: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),        // 6: quorate.v1.ResponseHeader
-	(*Generation)(nil),            // 7: quorate.v1.Generation
-	(*Member)(nil),                // 8: quorate.v1.Member
-	(*Rollout)(nil),               // 9: quorate.v1.Rollout
-	(*Serving)(nil),               // 10: quorate.v1.Serving
-	(*ApplyLease)(nil),            // 11: quorate.v1.ApplyLease
-	(*Maintenance)(nil),           // 12: quorate.v1.Maintenance
-	(*LevelChange)(nil),           // 13: quorate.v1.LevelChange
-	(*Silence)(nil),               // 14: quorate.v1.Silence
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*PartitionSettings)(nil),     // 16: quorate.v1.PartitionSettings
-	(*Partition)(nil),             // 17: quorate.v1.Partition
-	(*Placement)(nil),             // 18: quorate.v1.Placement
-	(*Instance)(nil),              // 19: quorate.v1.Instance
+	(*MigrationSearch)(nil),       // 2: quorate.v1.MigrationSearch
+	(*PageSelection)(nil),         // 3: quorate.v1.PageSelection
+	(*GetOverviewResponse)(nil),   // 4: quorate.v1.GetOverviewResponse
+	(*PartitionOverview)(nil),     // 5: quorate.v1.PartitionOverview
+	(*ReadOptions)(nil),           // 6: quorate.v1.ReadOptions
+	(PartitionPhase)(0),           // 7: quorate.v1.PartitionPhase
+	(*ResponseHeader)(nil),        // 8: quorate.v1.ResponseHeader
+	(*Generation)(nil),            // 9: quorate.v1.Generation
+	(*Member)(nil),                // 10: quorate.v1.Member
+	(*Rollout)(nil),               // 11: quorate.v1.Rollout
+	(*Serving)(nil),               // 12: quorate.v1.Serving
+	(*ApplyLease)(nil),            // 13: quorate.v1.ApplyLease
+	(*Maintenance)(nil),           // 14: quorate.v1.Maintenance
+	(*LevelChange)(nil),           // 15: quorate.v1.LevelChange
+	(*Silence)(nil),               // 16: quorate.v1.Silence
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*PartitionSettings)(nil),     // 18: quorate.v1.PartitionSettings
+	(*Partition)(nil),             // 19: quorate.v1.Partition
+	(*Placement)(nil),             // 20: quorate.v1.Placement
+	(*Instance)(nil),              // 21: quorate.v1.Instance
 }
 var file_quorate_v1_overview_proto_depIdxs = []int32{
-	5,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
+	6,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
 	1,  // 1: quorate.v1.GetOverviewRequest.partitions:type_name -> quorate.v1.PartitionSelection
-	2,  // 2: quorate.v1.PartitionSelection.partitions:type_name -> quorate.v1.PageSelection
-	2,  // 3: quorate.v1.PartitionSelection.migrations:type_name -> quorate.v1.PageSelection
-	2,  // 4: quorate.v1.PartitionSelection.placements:type_name -> quorate.v1.PageSelection
-	2,  // 5: quorate.v1.PartitionSelection.instances:type_name -> quorate.v1.PageSelection
-	6,  // 6: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
-	7,  // 7: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
-	8,  // 8: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
-	9,  // 9: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
-	10, // 10: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
-	11, // 11: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
-	12, // 12: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
-	13, // 13: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
-	4,  // 14: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
-	14, // 15: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
-	15, // 16: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
-	16, // 17: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
-	17, // 18: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
-	17, // 19: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
-	17, // 20: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
-	18, // 21: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
-	19, // 22: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
-	0,  // 23: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
-	3,  // 24: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
-	24, // [24:25] is the sub-list for method output_type
-	23, // [23:24] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	3,  // 2: quorate.v1.PartitionSelection.partitions:type_name -> quorate.v1.PageSelection
+	3,  // 3: quorate.v1.PartitionSelection.migrations:type_name -> quorate.v1.PageSelection
+	3,  // 4: quorate.v1.PartitionSelection.placements:type_name -> quorate.v1.PageSelection
+	3,  // 5: quorate.v1.PartitionSelection.instances:type_name -> quorate.v1.PageSelection
+	2,  // 6: quorate.v1.PartitionSelection.migration_search:type_name -> quorate.v1.MigrationSearch
+	7,  // 7: quorate.v1.MigrationSearch.phase:type_name -> quorate.v1.PartitionPhase
+	8,  // 8: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
+	9,  // 9: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
+	10, // 10: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
+	11, // 11: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
+	12, // 12: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
+	13, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
+	14, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
+	15, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
+	5,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
+	16, // 17: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
+	17, // 18: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
+	18, // 19: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
+	19, // 20: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
+	19, // 21: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
+	19, // 22: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
+	20, // 23: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
+	21, // 24: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
+	0,  // 25: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
+	4,  // 26: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
+	26, // [26:27] is the sub-list for method output_type
+	25, // [25:26] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_overview_proto_init() }
@@ -689,7 +800,7 @@ func file_quorate_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_overview_proto_rawDesc), len(file_quorate_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
