@@ -17,7 +17,7 @@ import (
 // everything is every screen.
 var everything = []string{
 	"/ui/", "/ui/redundancy", "/ui/redundancy/line-a", "/ui/members", "/ui/partitions", "/ui/timeline", "/ui/partitions/id/p1", "/ui/partitions/id/p2", "/ui/partitions/id/p5",
-	"/ui/devices", "/ui/origins", "/ui/sources",
+	"/ui/devices", "/ui/origins", "/ui/sources", "/ui/topology",
 }
 
 // oneRead is how many of them read the overview alone.

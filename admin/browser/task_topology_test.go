@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -108,6 +109,9 @@ func TestEditorInUse(t *testing.T) {
 	says("stand_in", "200 to 254")
 	b.enter("stand_in", "210")
 	b.until(`document.querySelector("#plan:not([inert]) form") && !document.querySelector("[aria-invalid]")`)
+	// Return plans, and presses no "Remove".
+	b.press(kb.Enter)
+	b.until(`document.activeElement.id === "plan" && document.querySelectorAll("#editor fieldset").length === 3 && document.readyState === "complete"`)
 
 	// Somebody else swaps the roles.
 	file := filepath.Join(t.TempDir(), "topology.yaml")
@@ -143,10 +147,16 @@ func TestEditorInUse(t *testing.T) {
 	b.click("[data-ask]")
 	b.click("#ask button[type=submit]")
 	b.shows("There is no set yet")
+	b.look(360, "light")
 	b.click("#add-set")
-	b.enter("id", "line-b")
+	long := strings.Repeat("w", 64)
+	b.enter("id", long)
 	b.do(chromedp.SetValue(chromedp.CSS("#member"), "m2"))
 	b.click("#add-server")
-	b.publishDraft("sets[line-b].servers[m2].role")
+	b.publishDraft("sets[" + long + "].servers[m2].role")
 	b.untilLevel("m2", "255")
+	for _, path := range []string{"/ui/topology", "/ui/topology/set/" + long, "/ui/topology/set/" + long + "/remove", "/ui/topology/yaml"} {
+		b.open(p.url("m1", path))
+		b.fits()
+	}
 }
