@@ -147,12 +147,12 @@ var arrows = []struct {
 	{"gateway/testbed", nil, "it starts the servers of others for tests"},
 	{"gateway/endtoend", []string{"proto", "devgroup", "pki", "gateway/blind", "gateway/plant", "gateway/testbed"}, "its tests know members by their public APIs only"},
 	{"bench/gateway", []string{"clock", "proto", "devgroup", "bench/process", "opcua/session", "gateway/plant", "gateway/blind"}, "it knows members by their public APIs only"},
-	{"advice", []string{"proto"}, "it judges an overview, so that the page, the command line and alarms say the same"},
+	{"advice", []string{"proto", "clock"}, "it judges an overview, so that the page, the command line and alarms say the same"},
 	{"story", []string{"proto"}, "it words the public API, for the page and the command line alike"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
 	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "silence", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
-		"cmd", []string{"glossary", "owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
+		"cmd", []string{"advice", "glossary", "owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",
 	},
 }

@@ -44,7 +44,7 @@ type Config struct {
 	May func(role pki.Role, method string) bool
 	// Changed returns a channel that is closed when the replicated state moves.
 	Changed func() <-chan struct{}
-	// Subscribe has fn called when what this member itself knows moves, its level and what it sees of its peers, until cancel is called. Fn doesn't block.
+	// Subscribe has fn called when what this member itself knows moves, its level and what it sees of other members, sources and origins, until cancel is called. Fn doesn't block.
 	Subscribe func(fn func()) (cancel func())
 	// Sites returns the id of the group and, in a slice of its own, where its members serve the page; nil means nowhere else. It is called for each request.
 	Sites func() (group string, sites []Site)
@@ -67,7 +67,7 @@ type Limits struct {
 	// Beat is between two signs of life on a stream: 1 s. static/live.js takes a longer silence for a member that hangs.
 	Beat time.Duration
 	// Refresh is after what time a live page is rendered again although nothing has said that anything changed: 2 s. It is for what nobody tells of, such as
-	// a member that died.
+	// a member that hangs.
 	Refresh time.Duration
 	// Patience is how long a live page waits for members that don't answer: 400 ms.
 	Patience time.Duration

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -124,9 +123,6 @@ func readDevices(ctx context.Context, r *reader) ([]part, error) {
 	var adapters []adapterView
 	for _, a := range all.GetAdapters() {
 		adapters, filter.Adapters = append(adapters, newAdapterView(a)), append(filter.Adapters, a.GetName())
-		if alarm, ok := adapterAlarm(a); ok {
-			summary.Alerts = append(summary.Alerts, alarm)
-		}
 	}
 	return []part{
 		{template: "device.head", data: summary}, {template: "device.adapters", data: adapters}, {template: "device.sinks", data: all.GetSinks()},
@@ -186,24 +182,4 @@ func newAdapterView(a *quoratev1.Adapter) adapterView {
 		Adapter: a, Path: devicesURL(a.GetName(), ""), Levels: levelCounts(a.GetDevices(), a.GetName()),
 		State: word{state.Text, tone(state.Tone)}, Notes: state.Notes,
 	}
-}
-
-// adapterAlarm is the one alarm that stands for all devices of an adapter. An adapter that is
-// expected to be away has none.
-func adapterAlarm(a *quoratev1.Adapter) (alert, bool) {
-	title, path, total := "Adapter "+a.GetName(), devicesURL(a.GetName(), "NONE"), count(deviceTotal(a.GetDevices()))
-	switch {
-	case a.GetState() == quoratev1.AdapterState_ADAPTER_STATE_UNAVAILABLE:
-		return alert{
-			Tone: toneBad, Title: title + " is unavailable", Path: path, Since: instant(a.GetSince().AsTime()),
-			Text: fmt.Sprintf("%s. All its devices (%s) are at NONE.", cmp.Or(a.GetUnreachable(), "it has stopped confirming its devices"), total),
-		}, true
-	case a.GetSuspect() && a.GetState() != quoratev1.AdapterState_ADAPTER_STATE_PLANNED:
-		return alert{
-			Tone: toneWarn, Title: title + " is suspect", Path: path,
-			Text: fmt.Sprintf("too many of its devices failed at once; %s of %s are at NONE. It stays suspect until it answers an audit.",
-				count(uint64(a.GetDevices().GetNone())), total),
-		}, true
-	}
-	return alert{}, false
 }

@@ -17,8 +17,11 @@ func TestLostMemberIsShownWithoutADateOfContact(t *testing.T) {
 		{Id: "m2", Reachable: true, Leader: true},
 	}}
 	g := newGroupView("m1", o, time.Now())
-	if g.Led() || g.Contact != (instant{}) || len(g.Alerts) != 2 || !strings.Contains(g.Alerts[1].Text, "to be replaced") {
+	if g.Led() || g.Contact != (instant{}) {
 		t.Errorf("%+v", g)
+	}
+	if v := newAdviceView(&reader{group: o, now: time.Now()}, screen{}); len(v.Troubles) != 2 || !strings.Contains(v.Troubles[1].Text, "to be replaced") {
+		t.Errorf("%+v", v)
 	}
 	if m := newMemberTable(o, &reader{now: time.Now()}, false).Members[0]; m.Lacks() != "lost" || m.Contact != (instant{}) {
 		t.Errorf("%+v", m)

@@ -8,14 +8,15 @@ import (
 	"strings"
 	"time"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
 // healthy is the least ServiceLevel of the Healthy range (OPC 10000-4 §6.6.2.4.2).
-const healthy = 200
+const healthy = advice.Healthy
 
 // silence is the age of the last contact with a leader from which on a page speaks of it.
-const silence = 3 * time.Second
+const silence = advice.Silence
 
 // tone is how good something is. Each has a sign and a word beside its colour.
 type tone string
@@ -40,10 +41,9 @@ type groupView struct {
 	ClusterTime int64
 	// Contact is when this member last heard from a leader, the zero moment where that is just now.
 	Contact instant
-	Alerts  []alert
 }
 
-// alert is something that is wrong now.
+// alert is something wrong that only one section tells of.
 type alert struct {
 	Tone        tone
 	Title, Text string
@@ -60,30 +60,16 @@ func newGroupView(member string, o *quoratev1.GetOverviewResponse, now time.Time
 	}
 	g.ClusterTime = o.GetHeader().GetClusterTime().AsDuration().Milliseconds()
 	g.Known, g.Generation, g.Revision, g.Members = true, o.GetHeader().GetGeneration(), o.GetHeader().GetRevision(), len(o.GetMembers())
-	var silent, diverged []string
-	var term uint64
+	g.Leader = advice.Leader(o)
 	for _, m := range o.GetMembers() {
-		switch {
-		case m.GetRefused() != "" && !m.GetReachable():
-			continue
-		case !m.GetReachable():
-			silent = append(silent, m.GetId())
-			continue
-		case m.GetLeader() && m.GetTerm() >= term:
-			g.Leader, term = m.GetId(), m.GetTerm()
-		}
-		if m.GetRefused() == "" {
+		if m.GetReachable() && m.GetRefused() == "" {
 			g.Reachable++
-		}
-		if m.GetDiverged() {
-			diverged = append(diverged, m.GetId())
 		}
 	}
 	age := o.GetHeader().GetLeaderContactAge().AsDuration()
 	if g.Contact = silentSince(age, now); age >= neverHeard {
 		g.Leader = ""
 	}
-	g.alert(o, silent, diverged)
 	return g
 }
 
@@ -101,56 +87,11 @@ func silentSince(age time.Duration, now time.Time) instant {
 // Led says that a leader is known and was heard from: without one, cluster time stands still.
 func (g groupView) Led() bool { return g.Leader != "" && time.Time(g.Contact).IsZero() }
 
-// alert gathers what is wrong, the worst first.
-func (g *groupView) alert(o *quoratev1.GetOverviewResponse, silent, diverged []string) {
-	if !g.Led() {
-		g.Alerts = append(g.Alerts, alert{Tone: toneBad, Title: "No leader", Since: g.Contact, Text: fmt.Sprintf(
-			"%s hears from no leader. What is shown is what %s knows: revision %d, generation %d. No change can be made until a majority of the voters is back.",
-			g.Member, g.Member, g.Revision, g.Generation)})
-	}
-	g.Alerts = append(g.Alerts, certificateAlerts(o)...)
-	for _, m := range o.GetMembers() {
-		if m.GetWaitsFor() != "" && m.GetWaitsFor() != m.GetRefused() {
-			g.Alerts = append(g.Alerts, alert{Tone: toneBad, Title: m.GetId() + " waits", Path: root + memberPath, Text: m.GetWaitsFor() + "."})
-		}
-	}
-	if len(diverged) > 0 {
-		g.Alerts = append(g.Alerts, alert{Tone: toneBad, Title: "Out of service", Path: root + memberPath,
-			Text: strings.Join(diverged, ", ") + ": the state differs from that of the other members."})
-	}
-	for _, rollout := range o.GetRollouts() {
-		if rollout.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_STOPPED {
-			g.Alerts = append(g.Alerts, alert{Tone: toneBad, Title: "Roll-out stopped", Path: setPath(rollout.GetSet()),
-				Text: fmt.Sprintf("An apply of generation %d failed in set %s. Nothing goes on before it is resumed or rolled back.", rollout.GetGeneration(), rollout.GetSet())})
-		}
-	}
-	if len(silent) > 0 {
-		g.Alerts = append(g.Alerts, alert{Tone: toneWarn, Title: "No answer", Path: root + memberPath,
-			Text: strings.Join(silent, ", ") + plural(len(silent), " does", " do") + " not answer " + g.Member + "."})
-	}
-	for _, set := range o.GetGeneration().GetTopology().GetSets() {
-		if best, known := bestLevel(o, set); known && best < healthy {
-			g.Alerts = append(g.Alerts, alert{Tone: toneWarn, Title: "Nobody is Healthy", Path: setPath(set.GetId()),
-				Text: fmt.Sprintf("No server of set %s that answers advertises %d or more.", set.GetId(), healthy)})
-		}
-	}
-}
-
 func plural(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}
 	return many
-}
-
-// bestLevel is the highest level that a server of the set advertises; known is false if none of them answers.
-func bestLevel(o *quoratev1.GetOverviewResponse, set *quoratev1.RedundantSet) (best uint32, known bool) {
-	for _, server := range set.GetServers() {
-		if m := memberOf(o, server.GetMember()); m.GetReachable() && m.ServiceLevel != nil {
-			best, known = max(best, m.GetServiceLevel()), true
-		}
-	}
-	return best, known
 }
 
 // memberOf returns a member of that id; one that isn't there is not reachable.

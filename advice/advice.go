@@ -94,8 +94,9 @@ type Trouble struct {
 // Wait is something that is expected at a time.
 type Wait struct {
 	// What is a sentence that the time completes: "m1 is fit again".
-	What  string    `json:"what"`
-	Until time.Time `json:"until"`
+	What string `json:"what"`
+	// Until is zero where a countdown has no known end.
+	Until time.Time `json:"until,omitzero"`
 	// Countdown says that it is near enough to be told as "in 42 s", and not as a time of day.
 	Countdown bool `json:"countdown,omitempty"`
 }
@@ -106,10 +107,11 @@ type Step struct {
 	Text string `json:"text"`
 	// Command does it in a shell; empty if none does. Words in capitals are to be filled in.
 	Command string `json:"command,omitempty"`
-	// Action is the button that does it on the page, for Set and Server; empty if none does.
-	Action Action `json:"action,omitempty"`
-	Set    string `json:"set,omitempty"`
-	Server string `json:"server,omitempty"`
+	// Action is the button that does it on the page, for Set and Server or for Partition; empty if none does.
+	Action    Action `json:"action,omitempty"`
+	Set       string `json:"set,omitempty"`
+	Server    string `json:"server,omitempty"`
+	Partition string `json:"partition,omitempty"`
 }
 
 // Action names a change that the page can make.
@@ -122,6 +124,8 @@ const (
 	Resume         Action = "resume"
 	Rollback       Action = "rollback"
 	EndMaintenance Action = "end-maintenance"
+	Complete       Action = "complete"
+	Abort          Action = "abort"
 )
 
 // Troubles returns all that is wrong by an overview that was read at that time, the worst first. What
@@ -131,7 +135,8 @@ func Troubles(o *quoratev1.GetOverviewResponse, now time.Time) []Trouble {
 		return nil
 	}
 	g := newGroup(o, now)
-	return arrange(slices.Concat(g.memberTroubles(), g.setTroubles()))
+	return arrange(slices.Concat(g.leaderTroubles(), g.memberTroubles(), g.certificateTroubles(), g.setTroubles(), g.rolloutTroubles(),
+		g.adapterTroubles(), g.originTroubles(), g.migrationTroubles()))
 }
 
 func key(kind Kind, subject string) string { return string(kind) + "/" + subject }

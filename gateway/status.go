@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -159,6 +160,15 @@ func (in *Inspector) States() map[string]*quoratev1.SourceState {
 	for _, l := range in.cfg.Gateway.links() {
 		states[l.settings.GetId()] = in.stateOf(l)
 	}
+	return states
+}
+
+// Lost is States of the sources that this member has tried and fails to reach.
+func (in *Inspector) Lost() map[string]*quoratev1.SourceState {
+	states := in.States()
+	maps.DeleteFunc(states, func(_ string, s *quoratev1.SourceState) bool {
+		return s.GetState() != StateLost && (s.GetState() != StateConnecting || s.GetError() == "")
+	})
 	return states
 }
 

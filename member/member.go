@@ -175,11 +175,11 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.manager.Store(manager)
-	p.attachWrites(m)
 	if err := m.attachInspector(); err != nil {
 		return nil, err
 	}
+	m.manager.Store(manager)
+	p.attachWrites(m)
 	if m.page, err = p.openPage(m); err != nil {
 		return nil, err
 	}
@@ -265,7 +265,7 @@ func (p *parts) openPage(m *Member) (*admin.Server, error) {
 		Connect: func(who pki.Identity, address string) (grpc.ClientConnInterface, error) {
 			return m.rpc.InProcess(who, address)
 		},
-		Changed: m.node.Changed, Subscribe: m.manager.Load().Subscribe, Sites: m.pageSites,
+		Changed: m.node.Changed, Subscribe: m.subscribe, Sites: m.pageSites,
 	})
 	if err != nil {
 		return nil, err
@@ -371,6 +371,8 @@ func (m *Member) status() *quoratev1.Member {
 	status := &quoratev1.Member{}
 	if manager := m.manager.Load(); manager != nil {
 		status = manager.Status()
+		// The tree and the gateway were opened before the manager.
+		status.LostSources, status.UnhealthyOrigins = m.inspector.Lost(), m.tree.Unhealthy(maxUnhealthyOrigins)
 	}
 	status.Certificates = m.certificates.certificates()
 	status.ApplicationUri, status.HealthUrl = m.applicationURI, m.healthURL

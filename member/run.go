@@ -16,6 +16,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.trimCache(ctx) })
 	m.running.Go(func() { m.tellLevels(ctx) })
 	m.running.Go(func() { p.silences.Run(ctx, m.node.Node) })
+	m.running.Go(func() { m.node.WatchProcesses(ctx, p.raft) })
 	m.running.Go(func() { m.trust.keep(ctx) })
 	m.running.Go(func() { m.revocations.follow(ctx) })
 	m.running.Go(func() { m.revocations.catchUp(ctx) })

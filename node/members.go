@@ -62,6 +62,9 @@ func (n *Node) describe(ctx context.Context, s raft.Server) *quoratev1.Member {
 	if refused := n.met()[m.Id].refused; refused != nil && !m.Reachable {
 		m.WaitsFor, m.Refused = refused.Error(), refused.Error()
 	}
+	if at, ok := n.ends.of(m.Id); ok && !m.Reachable {
+		m.EndedAge = durationpb.New(n.cfg.Clock.Elapsed() - at)
+	}
 	m.Suffrage = quoratev1.Suffrage_SUFFRAGE_LEARNER
 	if s.Suffrage == raft.Voter {
 		m.Suffrage = quoratev1.Suffrage_SUFFRAGE_VOTER

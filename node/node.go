@@ -65,6 +65,7 @@ type Node struct {
 	// heartbeats are those of the other members.
 	heartbeats *heartbeats
 	trips      roundTrips
+	ends       processEnds
 	led        Signal
 	opened     time.Time
 	// confirmed is the latest moment that is certain to have been before a contact with the group.

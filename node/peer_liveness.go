@@ -14,6 +14,8 @@ const (
 	livenessRetry = 5 * time.Millisecond
 	// livenessPause is the pause while it can't be told whether the other process lives.
 	livenessPause = time.Second
+	// livenessTries is how often it is tried at once. What fails longer is no process that ends, but one that refuses this member.
+	livenessTries = 100
 )
 
 // keepOpen answers a liveness connection and holds it until either side ends. It always returns an error, so that the caller closes the connection.
@@ -39,13 +41,13 @@ func (t *NetTransport) Gone(ctx context.Context, id, target string) error {
 // gone calls answered whenever the other process has shown that it lives. Only one that did can be told to have ended: a port that refused from the
 // beginning may be a wrong address.
 func (t *NetTransport) gone(ctx context.Context, id, target string, answered func()) error {
-	for tied := false; ; {
-		err := t.holdLiveness(ctx, id, target, func() { tied = true; answered() })
+	for tied, tries := false, 0; ; tries++ {
+		err := t.holdLiveness(ctx, id, target, func() { tied, tries = true, 0; answered() })
 		if tied && errors.Is(err, syscall.ECONNREFUSED) {
 			return nil
 		}
 		pause := livenessRetry
-		if !tied || errors.Is(err, context.DeadlineExceeded) {
+		if !tied || tries >= livenessTries || errors.Is(err, context.DeadlineExceeded) {
 			pause = livenessPause
 		}
 		timer := time.NewTimer(pause)

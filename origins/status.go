@@ -34,6 +34,16 @@ func (t *Tree) Status(who pki.Role) *quoratev1.MemberOrigins {
 	return status
 }
 
+// Unhealthy returns the first origins that this member finds unhealthy.
+func (t *Tree) Unhealthy(limit int) (found []*quoratev1.OriginHealth) {
+	for _, o := range t.view.Load().origins {
+		if o.enabled && len(found) < limit && o.health.now().state == stateUnhealthy {
+			found = append(found, o.status())
+		}
+	}
+	return found
+}
+
 func (o *origin) status() *quoratev1.OriginHealth {
 	o.feedsMu.Lock()
 	watches := len(o.feeds)

@@ -65,6 +65,13 @@ func (r *recovery) active() bool {
 	return r.on
 }
 
+// left is what remains of the dwell; ok is false unless that runs.
+func (r *recovery) left(now time.Time) (left time.Duration, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return max(r.dwell-now.Sub(r.since), 0), r.on && !r.standing
+}
+
 // wanted returns the fault whose recovery still needs a self-test.
 func (r *recovery) wanted() (fault uint64, ok bool) {
 	r.mu.Lock()

@@ -1,6 +1,8 @@
 package redundancy
 
 import (
+	"time"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -56,6 +58,12 @@ func (m *Manager) Status() *quoratev1.Member {
 		Band:         level.Band.String(),
 		Reasons:      level.Reasons,
 		Peers:        m.Peers(),
+
+		RecoverDwell:  durationpb.New(m.settings.RecoverDwell),
+		ProbePatience: durationpb.New(time.Duration(m.settings.FailedSamples) * m.settings.ProbeInterval),
+	}
+	if left, ok := m.recovery.left(m.now()); ok {
+		status.RecoveryLeft = durationpb.New(left)
 	}
 	if record, ok := m.group.Local().State.Member(m.member); ok {
 		status.AdoptedGeneration = record.GetAdoptedGeneration()

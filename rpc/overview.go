@@ -53,6 +53,7 @@ func (o *overviewService) GetOverview(ctx context.Context, request *quoratev1.Ge
 	}
 	wanted := func(server string) bool { return request.GetSet() == "" || servers[server] }
 	o.addRecords(answer, state, wanted)
+	answer.Concerns = concernsOf(state, members, request.GetSet(), o.server.config.Now())
 	if limit := o.server.config.Limits.MaxListedLeases; len(answer.Leases) > limit {
 		return nil, exhausted(ReasonAnswerTooLarge, fmt.Sprintf("%d leases are more than the %d of one answer; name a set", len(answer.Leases), limit))
 	}

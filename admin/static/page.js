@@ -11,7 +11,7 @@
   const pad = (n) => String(n).padStart(2, "0");
   const age = (ms) => {
     const s = Math.round(Math.abs(ms) / 1000);
-    const text = s < 60 ? `${s} s` : s < 3600 ? `${Math.floor(s / 60)} min` : s < 172800 ? `${Math.floor(s / 3600)} h` : `${Math.floor(s / 86400)} d`;
+    const text = s < 60 ? `${s} s` : s < 3600 ? `${Math.floor(s / 60)} min` : s < 172800 ? `${Math.floor(s / 3600)} h ${Math.floor(s % 3600 / 60)} min` : `${Math.floor(s / 86400)} d`;
     return ms < -999 ? `in ${text}` : `${text} ago`;
   };
   const local = (t, exact) => {
@@ -25,6 +25,12 @@
       const text = local(t, "exact" in element.dataset), old = `(${age(now() - t)})`;
       if (element.textContent !== text) element.textContent = text;
       if (element.dataset.ago !== old) element.dataset.ago = old;
+    }
+    // As advice.Wait.Left has it.
+    for (const element of document.querySelectorAll("[data-until]")) {
+      const s = Math.ceil((Number(element.dataset.until) - now()) / 1000);
+      const text = s <= 0 ? "any moment now" : s < 60 ? `in ${s} s` : `in ${Math.floor(s / 60)} min` + (s % 60 ? ` ${s % 60} s` : "");
+      if (element.textContent !== text) element.textContent = text;
     }
   };
 

@@ -24,12 +24,15 @@ import (
 func newStatus(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Everything on one screen: sets, servers and their levels with reasons, leases, roll-outs, members, migrations",
+		Short: "Which server clients should use, what is wrong and what to do next; then sets, levels, roll-outs, members, migrations",
 		Long: `Status asks for all that an operator wants to know first. Where the group has no leader it shows what the member that answers knows by itself,
-says so, and ends with exit code 3.`,
+says so, and ends with exit code 3.
+
+It begins with the server that the clients of each set should use, then what is wrong and what to do next, in the words of the web page.`,
 		Args: cobra.NoArgs,
 	}
 	read := addReadFlags(cmd)
+	exit := cmd.Flags().Bool("exit-code", false, "end with exit code 3 where a set has no Healthy server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		options, err := read.options()
 		if err != nil {
@@ -52,6 +55,9 @@ says so, and ends with exit code 3.`,
 		} else if err != nil {
 			return err
 		}
+		if err == nil && *exit {
+			err = s.unserved()
+		}
 		return errors.Join(o.showPlain(s, func(p *printer) { s.print(p) }), err)
 	}
 	return cmd
@@ -66,6 +72,8 @@ type overview struct {
 	origins  originOverview
 	// own are the certificates of the caller.
 	own []*quoratev1.MemberCertificate
+	// at is when it was read.
+	at time.Time
 }
 
 // lookAround asks for everything. What it asks for after the first answer is of the same moment or a later one.
@@ -73,7 +81,8 @@ func lookAround(ctx context.Context, group *connection, read *quoratev1.ReadOpti
 	if s.GetOverviewResponse, err = quoratev1.NewOverviewServiceClient(group).GetOverview(ctx, &quoratev1.GetOverviewRequest{Read: read}); err != nil {
 		return s, err
 	}
-	s.own = callerCertificates(group.own, time.Now())
+	s.at = time.Now()
+	s.own = callerCertificates(group.own, s.at)
 	// This need not be confirmed by a majority once more.
 	read = &quoratev1.ReadOptions{Consistency: quoratev1.Consistency_CONSISTENCY_LOCAL, MinRevision: s.GetHeader().GetRevision()}
 	if s.partitions, err = lookAtPartitions(ctx, group, read); err != nil {
@@ -123,10 +132,14 @@ func (s overview) MarshalJSON() ([]byte, error) {
 	if document["ownCertificates"], err = json.Marshal(own); err != nil {
 		return nil, err
 	}
+	if err := s.addAdvice(document); err != nil {
+		return nil, err
+	}
 	return json.Marshal(document)
 }
 
 func (s overview) print(p *printer) {
+	s.printAdvice(p)
 	s.printGroup(p)
 	for _, set := range s.GetGeneration().GetTopology().GetSets() {
 		p.line("")
@@ -161,7 +174,9 @@ func (s overview) printGroup(p *printer) {
 	p.line("generation %d, revision %d, leader %s, %d of %d members reachable", s.GetGeneration().GetNumber(),
 		s.GetHeader().GetRevision(), leader, up, len(s.GetMembers()))
 	p.table([]string{"MEMBER", "RAFT", "STATE", "TERM", "REVISION", "CONTACT", "VERSION", "COMMANDS"}, rows)
-	printTroubles(p, s.GetMembers())
+	for _, m := range s.GetMembers() {
+		printEnding(p, m.GetId(), m.GetCertificates())
+	}
 	printEnding(p, "you", s.own)
 }
 
@@ -189,6 +204,7 @@ func contact(m *quoratev1.Member) string {
 // printSet prints the servers of one set, what each advertises, and why.
 func (s overview) printSet(p *printer, set *quoratev1.RedundantSet) {
 	p.line("set %s, mode %s%s", set.GetId(), set.GetMode(), s.rolloutOf(set.GetId()))
+	s.printVerdict(p, set)
 	var rows [][]cell
 	var reasons []string
 	for _, server := range set.GetServers() {

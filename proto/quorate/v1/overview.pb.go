@@ -341,6 +341,8 @@ type GetOverviewResponse struct {
 	// In the order of the topology's servers, and of one server newest first.
 	LevelChanges []*LevelChange     `protobuf:"bytes,8,rep,name=level_changes,json=levelChanges,proto3" json:"level_changes,omitempty"`
 	Partitions   *PartitionOverview `protobuf:"bytes,9,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Absent from a member of an older version.
+	Concerns *Concerns `protobuf:"bytes,50,opt,name=concerns,proto3" json:"concerns,omitempty"`
 	// With a set: the last silences of each of its servers and the last times without a quorum, as many as level_changes asks for, newest first.
 	Silences []*Silence `protobuf:"bytes,60,rep,name=silences,proto3" json:"silences,omitempty"`
 	// With a set: its changes of level and silences are all kept from this time on. Absent where none had to make room.
@@ -442,6 +444,13 @@ func (x *GetOverviewResponse) GetPartitions() *PartitionOverview {
 	return nil
 }
 
+func (x *GetOverviewResponse) GetConcerns() *Concerns {
+	if x != nil {
+		return x.Concerns
+	}
+	return nil
+}
+
 func (x *GetOverviewResponse) GetSilences() []*Silence {
 	if x != nil {
 		return x.Silences
@@ -452,6 +461,95 @@ func (x *GetOverviewResponse) GetSilences() []*Silence {
 func (x *GetOverviewResponse) GetHistoryKeptSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.HistoryKeptSince
+	}
+	return nil
+}
+
+// Concerns is what else it takes to say what is wrong, whatever the request has chosen. It is empty while all is well.
+type Concerns struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those that are unavailable or suspect, without their settings.
+	Adapters []*Adapter `protobuf:"bytes,1,rep,name=adapters,proto3" json:"adapters,omitempty"`
+	// The enabled origins with id, place and members alone, while a member is silent or finds one unhealthy.
+	Origins []*Origin `protobuf:"bytes,2,rep,name=origins,proto3" json:"origins,omitempty"`
+	// How many migrations are still in cutover 30 s after their drain barrier, and the one that has been for longest.
+	StuckMigrations uint64     `protobuf:"varint,3,opt,name=stuck_migrations,json=stuckMigrations,proto3" json:"stuck_migrations,omitempty"`
+	LongestStuck    *Partition `protobuf:"bytes,4,opt,name=longest_stuck,json=longestStuck,proto3" json:"longest_stuck,omitempty"`
+	// Of the sets that the request left out: the unfinished roll-outs, and the maintenance.
+	OtherRollouts    []*Rollout     `protobuf:"bytes,5,rep,name=other_rollouts,json=otherRollouts,proto3" json:"other_rollouts,omitempty"`
+	OtherMaintenance []*Maintenance `protobuf:"bytes,6,rep,name=other_maintenance,json=otherMaintenance,proto3" json:"other_maintenance,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Concerns) Reset() {
+	*x = Concerns{}
+	mi := &file_quorate_v1_overview_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Concerns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Concerns) ProtoMessage() {}
+
+func (x *Concerns) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_overview_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Concerns.ProtoReflect.Descriptor instead.
+func (*Concerns) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Concerns) GetAdapters() []*Adapter {
+	if x != nil {
+		return x.Adapters
+	}
+	return nil
+}
+
+func (x *Concerns) GetOrigins() []*Origin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
+func (x *Concerns) GetStuckMigrations() uint64 {
+	if x != nil {
+		return x.StuckMigrations
+	}
+	return 0
+}
+
+func (x *Concerns) GetLongestStuck() *Partition {
+	if x != nil {
+		return x.LongestStuck
+	}
+	return nil
+}
+
+func (x *Concerns) GetOtherRollouts() []*Rollout {
+	if x != nil {
+		return x.OtherRollouts
+	}
+	return nil
+}
+
+func (x *Concerns) GetOtherMaintenance() []*Maintenance {
+	if x != nil {
+		return x.OtherMaintenance
 	}
 	return nil
 }
@@ -485,7 +583,7 @@ type PartitionOverview struct {
 
 func (x *PartitionOverview) Reset() {
 	*x = PartitionOverview{}
-	mi := &file_quorate_v1_overview_proto_msgTypes[5]
+	mi := &file_quorate_v1_overview_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +595,7 @@ func (x *PartitionOverview) String() string {
 func (*PartitionOverview) ProtoMessage() {}
 
 func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_overview_proto_msgTypes[5]
+	mi := &file_quorate_v1_overview_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +608,7 @@ func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionOverview.ProtoReflect.Descriptor instead.
 func (*PartitionOverview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PartitionOverview) GetPartitionCount() uint64 {
@@ -630,7 +728,7 @@ var File_quorate_v1_overview_proto protoreflect.FileDescriptor
 const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\n" +
 	"\x19quorate/v1/overview.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x18quorate/v1/options.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/member.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x19quorate/v1/topology.proto\"\xcb\x01\n" +
 	"\x12GetOverviewRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12\x19\n" +
 	"\x03set\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x03set\x12-\n" +
@@ -662,7 +760,7 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\rPageSelection\x12\x1e\n" +
 	"\x04size\x18\x01 \x01(\rB\n" +
 	"\xbaH\a*\x05\x18\xe8\a(\x01R\x04size\x12;\n" +
-	"\x05token\x18\x02 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\x05token\"\xf2\x04\n" +
+	"\x05token\x18\x02 \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\x05token\"\xa4\x05\n" +
 	"\x13GetOverviewResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x126\n" +
 	"\n" +
@@ -676,9 +774,17 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"\rlevel_changes\x18\b \x03(\v2\x17.quorate.v1.LevelChangeR\flevelChanges\x12=\n" +
 	"\n" +
 	"partitions\x18\t \x01(\v2\x1d.quorate.v1.PartitionOverviewR\n" +
-	"partitions\x12/\n" +
+	"partitions\x120\n" +
+	"\bconcerns\x182 \x01(\v2\x14.quorate.v1.ConcernsR\bconcerns\x12/\n" +
 	"\bsilences\x18< \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x12H\n" +
-	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\xed\x05\n" +
+	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\xd2\x02\n" +
+	"\bConcerns\x12/\n" +
+	"\badapters\x18\x01 \x03(\v2\x13.quorate.v1.AdapterR\badapters\x12,\n" +
+	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12)\n" +
+	"\x10stuck_migrations\x18\x03 \x01(\x04R\x0fstuckMigrations\x12:\n" +
+	"\rlongest_stuck\x18\x04 \x01(\v2\x15.quorate.v1.PartitionR\flongestStuck\x12:\n" +
+	"\x0eother_rollouts\x18\x05 \x03(\v2\x13.quorate.v1.RolloutR\rotherRollouts\x12D\n" +
+	"\x11other_maintenance\x18\x06 \x03(\v2\x17.quorate.v1.MaintenanceR\x10otherMaintenance\"\xed\x05\n" +
 	"\x11PartitionOverview\x12'\n" +
 	"\x0fpartition_count\x18\x01 \x01(\x04R\x0epartitionCount\x12'\n" +
 	"\x0fplacement_count\x18\x02 \x01(\x04R\x0eplacementCount\x12'\n" +
@@ -718,64 +824,73 @@ func file_quorate_v1_overview_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_overview_proto_rawDescData
 }
 
-var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_quorate_v1_overview_proto_goTypes = []any{
 	(*GetOverviewRequest)(nil),    // 0: quorate.v1.GetOverviewRequest
 	(*PartitionSelection)(nil),    // 1: quorate.v1.PartitionSelection
 	(*MigrationSearch)(nil),       // 2: quorate.v1.MigrationSearch
 	(*PageSelection)(nil),         // 3: quorate.v1.PageSelection
 	(*GetOverviewResponse)(nil),   // 4: quorate.v1.GetOverviewResponse
-	(*PartitionOverview)(nil),     // 5: quorate.v1.PartitionOverview
-	(*ReadOptions)(nil),           // 6: quorate.v1.ReadOptions
-	(PartitionPhase)(0),           // 7: quorate.v1.PartitionPhase
-	(*ResponseHeader)(nil),        // 8: quorate.v1.ResponseHeader
-	(*Generation)(nil),            // 9: quorate.v1.Generation
-	(*Member)(nil),                // 10: quorate.v1.Member
-	(*Rollout)(nil),               // 11: quorate.v1.Rollout
-	(*Serving)(nil),               // 12: quorate.v1.Serving
-	(*ApplyLease)(nil),            // 13: quorate.v1.ApplyLease
-	(*Maintenance)(nil),           // 14: quorate.v1.Maintenance
-	(*LevelChange)(nil),           // 15: quorate.v1.LevelChange
-	(*Silence)(nil),               // 16: quorate.v1.Silence
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*PartitionSettings)(nil),     // 18: quorate.v1.PartitionSettings
-	(*Partition)(nil),             // 19: quorate.v1.Partition
-	(*Placement)(nil),             // 20: quorate.v1.Placement
-	(*Instance)(nil),              // 21: quorate.v1.Instance
+	(*Concerns)(nil),              // 5: quorate.v1.Concerns
+	(*PartitionOverview)(nil),     // 6: quorate.v1.PartitionOverview
+	(*ReadOptions)(nil),           // 7: quorate.v1.ReadOptions
+	(PartitionPhase)(0),           // 8: quorate.v1.PartitionPhase
+	(*ResponseHeader)(nil),        // 9: quorate.v1.ResponseHeader
+	(*Generation)(nil),            // 10: quorate.v1.Generation
+	(*Member)(nil),                // 11: quorate.v1.Member
+	(*Rollout)(nil),               // 12: quorate.v1.Rollout
+	(*Serving)(nil),               // 13: quorate.v1.Serving
+	(*ApplyLease)(nil),            // 14: quorate.v1.ApplyLease
+	(*Maintenance)(nil),           // 15: quorate.v1.Maintenance
+	(*LevelChange)(nil),           // 16: quorate.v1.LevelChange
+	(*Silence)(nil),               // 17: quorate.v1.Silence
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*Adapter)(nil),               // 19: quorate.v1.Adapter
+	(*Origin)(nil),                // 20: quorate.v1.Origin
+	(*Partition)(nil),             // 21: quorate.v1.Partition
+	(*PartitionSettings)(nil),     // 22: quorate.v1.PartitionSettings
+	(*Placement)(nil),             // 23: quorate.v1.Placement
+	(*Instance)(nil),              // 24: quorate.v1.Instance
 }
 var file_quorate_v1_overview_proto_depIdxs = []int32{
-	6,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
+	7,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
 	1,  // 1: quorate.v1.GetOverviewRequest.partitions:type_name -> quorate.v1.PartitionSelection
 	3,  // 2: quorate.v1.PartitionSelection.partitions:type_name -> quorate.v1.PageSelection
 	3,  // 3: quorate.v1.PartitionSelection.migrations:type_name -> quorate.v1.PageSelection
 	3,  // 4: quorate.v1.PartitionSelection.placements:type_name -> quorate.v1.PageSelection
 	3,  // 5: quorate.v1.PartitionSelection.instances:type_name -> quorate.v1.PageSelection
 	2,  // 6: quorate.v1.PartitionSelection.migration_search:type_name -> quorate.v1.MigrationSearch
-	7,  // 7: quorate.v1.MigrationSearch.phase:type_name -> quorate.v1.PartitionPhase
-	8,  // 8: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
-	9,  // 9: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
-	10, // 10: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
-	11, // 11: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
-	12, // 12: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
-	13, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
-	14, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
-	15, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
-	5,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
-	16, // 17: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
-	17, // 18: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
-	18, // 19: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
-	19, // 20: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
-	19, // 21: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
-	19, // 22: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
-	20, // 23: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
-	21, // 24: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
-	0,  // 25: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
-	4,  // 26: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
-	26, // [26:27] is the sub-list for method output_type
-	25, // [25:26] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	8,  // 7: quorate.v1.MigrationSearch.phase:type_name -> quorate.v1.PartitionPhase
+	9,  // 8: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
+	10, // 9: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
+	11, // 10: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
+	12, // 11: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
+	13, // 12: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
+	14, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
+	15, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
+	16, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
+	6,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
+	5,  // 17: quorate.v1.GetOverviewResponse.concerns:type_name -> quorate.v1.Concerns
+	17, // 18: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
+	18, // 19: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
+	19, // 20: quorate.v1.Concerns.adapters:type_name -> quorate.v1.Adapter
+	20, // 21: quorate.v1.Concerns.origins:type_name -> quorate.v1.Origin
+	21, // 22: quorate.v1.Concerns.longest_stuck:type_name -> quorate.v1.Partition
+	12, // 23: quorate.v1.Concerns.other_rollouts:type_name -> quorate.v1.Rollout
+	15, // 24: quorate.v1.Concerns.other_maintenance:type_name -> quorate.v1.Maintenance
+	22, // 25: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
+	21, // 26: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
+	21, // 27: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
+	21, // 28: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
+	23, // 29: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
+	24, // 30: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
+	0,  // 31: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
+	4,  // 32: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
+	32, // [32:33] is the sub-list for method output_type
+	31, // [31:32] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_overview_proto_init() }
@@ -783,6 +898,7 @@ func file_quorate_v1_overview_proto_init() {
 	if File_quorate_v1_overview_proto != nil {
 		return
 	}
+	file_quorate_v1_adapter_proto_init()
 	file_quorate_v1_apply_proto_init()
 	file_quorate_v1_gate_proto_init()
 	file_quorate_v1_header_proto_init()
@@ -790,6 +906,7 @@ func file_quorate_v1_overview_proto_init() {
 	file_quorate_v1_maintenance_proto_init()
 	file_quorate_v1_member_proto_init()
 	file_quorate_v1_options_proto_init()
+	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_partition_proto_init()
 	file_quorate_v1_serving_proto_init()
 	file_quorate_v1_silence_proto_init()
@@ -800,7 +917,7 @@ func file_quorate_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_overview_proto_rawDesc), len(file_quorate_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
