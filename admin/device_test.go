@@ -98,7 +98,7 @@ func TestNoDevicesSaysWhatToTypeAndIsLive(t *testing.T) {
 	w := s.watch(t, s.live("/ui/devices"))
 	w.page()
 	s.set(func(*quoratev1.GetOverviewResponse) { s.answers = deviceAnswers() })
-	answer{code: http.StatusOK, body: w.page()}.wants(t, http.StatusOK, "Adapter dead is unavailable", "Ulm")
+	answer{code: http.StatusOK, body: w.page()}.wants(t, http.StatusOK, `id="adapter-dead"`, "Ulm")
 }
 
 func TestTextOfDevicesIsInert(t *testing.T) {
