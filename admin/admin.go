@@ -75,7 +75,7 @@ type Limits struct {
 	MinPause, MaxPause time.Duration
 	// MaxOutcomes is how many of the last changes made here are remembered, to be shown once their form was left: 256.
 	MaxOutcomes int
-	// MaxFormBytes bounds a form that is posted: 128 KiB, for the most migrations that are aborted at once.
+	// MaxFormBytes bounds a form that is posted: 96 KiB, for the most migrations that are aborted at once.
 	MaxFormBytes int64
 	// MaxEditorBytes bounds the form of the topology's editor instead, which may hold the whole document: 2 MiB.
 	MaxEditorBytes int64
@@ -91,7 +91,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.MinPause, 50*time.Millisecond)
 	setDefault(&l.MaxPause, 100*time.Millisecond)
 	setDefault(&l.MaxOutcomes, 256)
-	setDefault(&l.MaxFormBytes, 128<<10)
+	setDefault(&l.MaxFormBytes, 96<<10)
 	setDefault(&l.MaxEditorBytes, 2<<20)
 	return l
 }

@@ -22,5 +22,5 @@ func TestPageTellsOfEndingCertificatesAndRefusedMembers(t *testing.T) {
 		o.Members[2].Refused = "m1 does not accept it"
 	})
 	s.get(t, "/ui/members").wants(t, http.StatusOK, "The opcua certificate of m2 ends within 7 days, at 2030-01-05 00:00:00 UTC. 1 more is due.",
-		"ends within 30 days", "m3 is refused", `refused</span></span> <span class="muted">m1 does not accept it`, "2 of 3 reachable")
+		"ends within 30 days", "m3 is refused", `refused</span></span> <span class="muted note">m1 does not accept it`, "2 of 3 reachable")
 }

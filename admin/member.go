@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -16,7 +17,7 @@ const memberPath = "members"
 // memberSection is the group: who is in it, who leads.
 var memberSection = section{
 	title: "Members", path: memberPath,
-	screens: []screen{{pattern: memberPath, title: func(arguments) string { return "Members" }, read: readMembers}},
+	screens: []screen{{pattern: memberPath, params: []string{findParam, skipParam}, title: func(arguments) string { return "Members" }, read: readMembers}},
 	changes: []change{{
 		pattern: memberPath + "/transfer", params: []string{"to"}, method: quoratev1.MemberService_TransferLeadership_FullMethodName,
 		plan: planTransfer, make: makeTransfer,
@@ -49,6 +50,22 @@ type memberTable struct {
 	Whole   bool
 	// Changes says that there is something to do.
 	Changes bool
+	// Long is nil where they are few, and all here.
+	Long *listed
+}
+
+// fewMembers is the most that are listed as they come. Of more, the first page has firstMembers and a page of the section listedMembers.
+const fewMembers, firstMembers, listedMembers = 9, 5, 25
+
+// page leaves a page of the members.
+func (t memberTable) page(o *quoratev1.GetOverviewResponse, r *reader, size int) (_ memberTable, err error) {
+	_, worst := worstTroubles(o, r)
+	t.Members, t.Long, err = listing[memberView]{
+		path: memberPath, of: "members", short: fewMembers, size: size,
+		names:    func(m memberView) []string { return []string{m.GetId(), m.GetSet(), m.Raft, m.GetRaftAddress()} },
+		severity: func(m memberView) advice.Severity { return worst[m.GetId()] },
+	}.page(r, t.Members)
+	return t, err
 }
 
 func newMemberTable(o *quoratev1.GetOverviewResponse, r *reader, whole bool) memberTable {
@@ -87,11 +104,18 @@ func readMembers(ctx context.Context, r *reader) ([]part, error) {
 	if err != nil {
 		return nil, err
 	}
-	table := newMemberTable(o, r, true)
+	table, err := newMemberTable(o, r, true).page(o, r, listedMembers)
+	if err != nil {
+		return nil, err
+	}
+	shown := &quoratev1.GetOverviewResponse{}
+	for _, m := range table.Members {
+		shown.Members = append(shown.Members, m.Member)
+	}
 	return []part{
-		{template: "member.head"}, {template: "member.table", data: table},
+		{template: "member.head"}, {template: "listing.search", data: table.Long}, {template: "member.table", data: table},
 		{template: "member.addresses", data: table},
-		{template: "member.certificates", data: certificatesOf(o)},
+		{template: "member.certificates", data: certificatesOf(shown)},
 	}, nil
 }
 
@@ -112,7 +136,7 @@ func planTransfer(ctx context.Context, r *reader) (plan, error) {
 	}
 	view := transferView{To: to, From: newGroupView("", o, r.now).Leader}
 	for _, m := range newMemberTable(o, r, false).Members {
-		if m.GetSet() != "" {
+		if m.GetSet() != "" && len(o.GetMembers()) <= fewMembers {
 			view.Servers = append(view.Servers, m)
 		}
 	}

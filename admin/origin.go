@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -18,6 +19,8 @@ const (
 	afterPin = "after"
 	// listedPins is how many pins a page has.
 	listedPins = 50
+	// memberColumns is how many members a page has, each of which is a column.
+	memberColumns = 5
 	// originPause is the least time between two renderings of a live page: each asks all members.
 	originPause = 500 * time.Millisecond
 )
@@ -27,7 +30,8 @@ const (
 var originSection = section{
 	title: "Origins", path: originPath,
 	screens: []screen{{
-		pattern: originPath, params: []string{afterPin}, title: func(arguments) string { return "Origins" }, read: readOrigins, pause: originPause,
+		pattern: originPath, params: []string{afterPin, findParam, skipParam},
+		title: func(arguments) string { return "Origins" }, read: readOrigins, pause: originPause,
 	}},
 	changes: []change{originCheckChange, originEnabledChange},
 }
@@ -53,6 +57,8 @@ type (
 		Rows    []originRow
 		// Changes says that a row has something to do.
 		Changes bool
+		// Long is nil where all members have their column.
+		Long *listed
 	}
 	originRow struct {
 		*quoratev1.Origin
@@ -108,10 +114,34 @@ func readOrigins(ctx context.Context, r *reader) ([]part, error) {
 	if r.may(originCheckChange.method) {
 		summary.Check = &action{ID: "check", Label: "Check now…", Path: root + originCheckChange.pattern, Dialog: true}
 	}
+	shown, long, err := originMembers.page(r, members)
+	if err != nil {
+		return nil, err
+	}
+	table := r.originTable(all, shown)
+	table.Long = long
 	return []part{
-		{template: "origin.head", data: summary}, {template: "origin.table", data: r.originTable(all, members)},
-		{template: "origin.members", data: members}, {template: "origin.conflicts", data: conflictViews(members)}, {template: "origin.pins", data: pins},
+		{template: "origin.head", data: summary}, {template: "listing.search", data: long}, {template: "origin.table", data: table},
+		{template: "origin.members", data: shown}, {template: "origin.conflicts", data: conflictViews(members)}, {template: "origin.pins", data: pins},
 	}, nil
+}
+
+// originMembers has first the members that lack a place, then those that see an origin fail or don't answer.
+var originMembers = listing[*quoratev1.MemberOrigins]{
+	path: originPath, of: "members", short: memberColumns, size: memberColumns,
+	names: func(m *quoratev1.MemberOrigins) []string { return []string{m.GetMember()} },
+	severity: func(m *quoratev1.MemberOrigins) advice.Severity {
+		switch {
+		case len(m.GetUnhealthyPlaces()) > 0:
+			return advice.Critical
+		case m.GetError() != "", slices.ContainsFunc(m.GetOrigins(), func(h *quoratev1.OriginHealth) bool {
+			tone := originStates[h.GetState()].Tone
+			return tone == toneWarn || tone == toneBad
+		}):
+			return advice.Warning
+		}
+		return advice.Fine
+	},
 }
 
 // origins lists all origins, by id.
@@ -132,7 +162,7 @@ func (r *reader) pins(ctx context.Context) (list *pinList, err error) {
 		return nil, err
 	}
 	const anchor = "#pins-title"
-	list = &pinList{Pins: found.GetPins()}
+	list = &pinList{pager: pager{Of: "pins"}, Pins: found.GetPins()}
 	if r.arguments[afterPin] != "" {
 		list.First = root + originPath + anchor
 	}

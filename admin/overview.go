@@ -44,14 +44,15 @@ func readOverview(ctx context.Context, r *reader) ([]part, error) {
 	if err != nil {
 		return nil, err
 	}
-	parts := []part{{template: "overview.head", data: o.GetGeneration()}}
-	for _, set := range o.GetGeneration().GetTopology().GetSets() {
-		// Each by itself, so that a level that moves is a short message whatever the number of sets.
-		parts = append(parts, part{template: "overview.set", key: "set " + set.GetId(), data: newSetView(o, set, r)})
+	sets, err := setParts(o, r, firstSets)
+	if err != nil {
+		return nil, err
 	}
+	parts := append([]part{{template: "overview.head", data: o.GetGeneration()}}, sets...)
 	if found := o.GetPartitions(); found.GetPartitionCount()+found.GetInstanceCount() > 0 {
 		r := &partitionReader{reader: r, o: o, found: found}
 		parts = append(parts, part{template: "partition.card", data: r.card()})
 	}
-	return append(parts, part{template: "member.table", data: newMemberTable(o, r, false)}), nil
+	members, err := newMemberTable(o, r, false).page(o, r, firstMembers)
+	return append(parts, part{template: "member.table", data: members}), err
 }

@@ -17,7 +17,7 @@ const redundancyPath = "redundancy"
 var redundancySection = section{
 	title: "Redundancy", path: redundancyPath,
 	screens: []screen{
-		{pattern: redundancyPath, title: func(arguments) string { return "Redundancy" }, read: readSets},
+		{pattern: redundancyPath, params: []string{findParam, skipParam}, title: func(arguments) string { return "Redundancy" }, read: readSets},
 		{pattern: redundancyPath + "/{set}", params: []string{"set"}, title: func(a arguments) string { return "Set " + a["set"] }, read: readSet},
 	},
 	changes: []change{swapChange, resumeChange, rollbackChange, maintenanceChange},
@@ -31,11 +31,8 @@ func readSets(ctx context.Context, r *reader) ([]part, error) {
 	if err != nil {
 		return nil, err
 	}
-	var sets []setView
-	for _, set := range o.GetGeneration().GetTopology().GetSets() {
-		sets = append(sets, newSetView(o, set, r))
-	}
-	return []part{{template: "redundancy.sets", data: sets}}, nil
+	sets, err := setParts(o, r, listedSets)
+	return append([]part{{template: "redundancy.sets", data: len(sets) > 0}}, sets...), err
 }
 
 const (

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -29,7 +30,7 @@ const (
 var sourceSection = section{
 	title: "Sources", path: sourcePath,
 	screens: []screen{{
-		pattern: sourcePath, params: []string{tagServer, tagNode, tagTrail, tagOffset},
+		pattern: sourcePath, params: []string{tagServer, tagNode, tagTrail, tagOffset, findParam, skipParam},
 		title: func(arguments) string { return "Sources" }, read: readSources, pause: tagPause, refresh: tagPause,
 	}},
 }
@@ -82,13 +83,42 @@ func readSources(ctx context.Context, r *reader) ([]part, error) {
 	if len(found.GetSources()) == 0 {
 		return append(parts, part{template: "source.none"}), nil
 	}
-	tables := sourceTables(found.GetSources())
-	browser, server := r.tagBrowser(found.GetSources())
-	parts = append(parts, part{template: "source.browser", data: browser}, part{template: "source.tags", data: r.tags(ctx, server)})
+	tables, long, err := sourceSets.page(r, sourceTables(found.GetSources()))
+	if err != nil {
+		return nil, err
+	}
+	parts = append(parts, part{template: "listing.search", data: long}, part{template: "listing.found", data: long})
+	shown := slices.DeleteFunc(found.GetSources(), func(s *quoratev1.ListedSource) bool {
+		return !slices.ContainsFunc(tables, func(t sourceTable) bool { return t.Set == s.GetSet() })
+	})
+	if len(shown) > 0 {
+		browser, server := r.tagBrowser(shown)
+		parts = append(parts, part{template: "source.browser", data: browser}, part{template: "source.tags", data: r.tags(ctx, server)})
+	}
 	for _, t := range tables {
 		parts = append(parts, part{template: "source.table", key: "source.table " + t.Set, data: t})
 	}
-	return parts, nil
+	return append(parts, part{template: "listing.pager", data: long}), nil
+}
+
+// sourceSets has those sets first in which some server lacks a source.
+var sourceSets = listing[sourceTable]{
+	path: sourcePath, of: "sets", short: setCards, size: setCards,
+	names: func(t sourceTable) []string {
+		names := append([]string{t.Set}, t.Members...)
+		for _, row := range t.Rows {
+			names = append(names, row.GetId())
+		}
+		return names
+	},
+	severity: func(t sourceTable) advice.Severity {
+		for _, row := range t.Rows {
+			if slices.ContainsFunc(row.Cells, func(c sourceCell) bool { return c.Word.Tone != toneGood }) {
+				return advice.Warning
+			}
+		}
+		return advice.Fine
+	},
 }
 
 // sourceTables has a table for each set. The sources of a set are listed together.
@@ -147,6 +177,7 @@ func (r *reader) tags(ctx context.Context, server string) (list tagList) {
 	if err != nil {
 		return tagList{Error: server + " shows no tags: " + status.Convert(err).Message()}
 	}
+	list.Of = "tags"
 	for _, t := range found.GetTags() {
 		row := tagRow{Tag: t, Quality: qualityOf(t.GetStatus())}
 		trail := t.GetName()

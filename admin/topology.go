@@ -18,7 +18,7 @@ const topologyPath = "topology"
 // document as YAML.
 var topologySection = section{
 	title: "Topology", path: topologyPath,
-	screens: []screen{{pattern: topologyPath, title: func(arguments) string { return "Topology" }, read: readTopology}},
+	screens: []screen{{pattern: topologyPath, params: []string{findParam, skipParam}, title: func(arguments) string { return "Topology" }, read: readTopology}},
 	changes: []change{
 		editorChange(topologyPath+"/add", newSetForm),
 		editorChange(topologyPath+"/yaml", func(_ arguments, t *quoratev1.Topology) (url.Values, error) { return documentForm(t) }),
@@ -32,6 +32,9 @@ const publishMethod = quoratev1.TopologyService_PublishTopology_FullMethodName
 // topologyScreen is the current topology in brief.
 type topologyScreen struct {
 	Generation *quoratev1.Generation
+	// Sets are a page of its sets; Long is nil where they are few.
+	Sets []*quoratev1.RedundantSet
+	Long *listed
 	// Free are the members that are in no set.
 	Free []string
 	Edit bool
@@ -43,12 +46,15 @@ func readTopology(ctx context.Context, r *reader) ([]part, error) {
 		return nil, err
 	}
 	v := topologyScreen{Generation: o.GetGeneration(), Edit: r.may(publishMethod)}
+	if v.Sets, v.Long, err = setListing(o, r, topologyPath, listedSets).page(r, o.GetGeneration().GetTopology().GetSets()); err != nil {
+		return nil, err
+	}
 	for _, m := range o.GetMembers() {
 		if m.GetSet() == "" {
 			v.Free = append(v.Free, m.GetId())
 		}
 	}
-	return []part{{template: "topology.sets", data: v}}, nil
+	return []part{{template: "topology.head", data: v}, {template: "listing.search", data: v.Long}, {template: "topology.sets", data: v}}, nil
 }
 
 // topologyAt returns the topology of a generation; that of generation 0 is empty.
