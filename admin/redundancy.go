@@ -2,9 +2,7 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"net/url"
-	"slices"
 
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -18,7 +16,7 @@ var redundancySection = section{
 	title: "Redundancy", path: redundancyPath,
 	screens: []screen{
 		{pattern: redundancyPath, params: []string{findParam, skipParam}, title: func(arguments) string { return "Redundancy" }, read: readSets},
-		{pattern: redundancyPath + "/{set}", params: []string{"set"}, title: func(a arguments) string { return "Set " + a["set"] }, read: readSet},
+		{pattern: redundancyPath + "/{set}", params: []string{"set", rangeParam}, title: func(a arguments) string { return "Set " + a["set"] }, read: readSet},
 	},
 	changes: []change{swapChange, resumeChange, rollbackChange, maintenanceChange},
 }
@@ -35,39 +33,12 @@ func readSets(ctx context.Context, r *reader) ([]part, error) {
 	return append([]part{{template: "redundancy.sets", data: len(sets) > 0}}, sets...), err
 }
 
-const (
-	// chartChanges is how many changes of level of each server the chart has: all that are kept.
-	chartChanges = 256
-	// listedChanges is how many of them are listed beside it.
-	listedChanges = 12
-)
-
 // setScreen is a set as its own page shows it.
 type setScreen struct {
 	setView
 	Generation *quoratev1.Generation
 	// What may be offered.
 	Swap, Resume, Rollback, Edit bool
-}
-
-// historyView is the changes of level of a set's servers.
-type historyView struct {
-	Set     string
-	Changes []levelChange
-	// Chart is what the chart draws.
-	Chart string
-	More  bool
-}
-
-// levelChange is one of them, to be listed.
-type levelChange struct {
-	*quoratev1.LevelChange
-	From, To level
-}
-
-func newLevelChange(c *quoratev1.LevelChange) levelChange {
-	// Which band a level was of is not recorded with the change that ended it.
-	return levelChange{c, level{Value: newLevel(c.GetBefore(), "", c.GetRole()).Value}, newLevel(c.GetAfter(), c.GetBand(), c.GetRole())}
 }
 
 func readSet(ctx context.Context, r *reader) ([]part, error) {
@@ -92,7 +63,7 @@ func readSet(ctx context.Context, r *reader) ([]part, error) {
 				v.Servers[i].Maintain = maintain(&v.Servers[i])
 			}
 		}
-		history, err := newHistoryView(o, set)
+		history, err := newHistoryView(o, set, r)
 		if err != nil {
 			return nil, err
 		}
@@ -102,45 +73,4 @@ func readSet(ctx context.Context, r *reader) ([]part, error) {
 		}, nil
 	}
 	return nil, notFound("set", "the current topology has no set "+id)
-}
-
-// chart is what the browser draws: the levels of servers over time, each holding until the next.
-type chart struct {
-	Servers []chartServer `json:"servers"`
-}
-
-type chartServer struct {
-	ID string `json:"id"`
-	// Points are pairs of a time in Unix seconds and the level from then on, oldest first.
-	Points [][2]float64 `json:"points"`
-}
-
-func newHistoryView(o *quoratev1.GetOverviewResponse, set *quoratev1.RedundantSet) (historyView, error) {
-	v := historyView{Set: set.GetId()}
-	var c chart
-	for _, server := range set.GetServers() {
-		line := chartServer{ID: server.GetMember(), Points: [][2]float64{}}
-		for _, change := range o.GetLevelChanges() {
-			if change.GetServer() != server.GetMember() {
-				continue
-			}
-			at := change.GetAt().AsTime()
-			line.Points = append(line.Points, [2]float64{float64(at.UnixMilli()) / 1000, float64(change.GetAfter())})
-		}
-		slices.Reverse(line.Points)
-		c.Servers = append(c.Servers, line)
-	}
-	drawn, err := json.Marshal(c)
-	if err != nil {
-		return v, err
-	}
-	v.Chart = string(drawn)
-	newest := slices.Clone(o.GetLevelChanges())
-	// Wall times of several servers; of one, its own numbers tell the order.
-	slices.SortStableFunc(newest, func(a, b *quoratev1.LevelChange) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
-	v.More = len(newest) > listedChanges
-	for _, change := range newest[:min(len(newest), listedChanges)] {
-		v.Changes = append(v.Changes, newLevelChange(change))
-	}
-	return v, nil
 }

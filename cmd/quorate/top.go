@@ -84,7 +84,7 @@ func (m *topModel) ask() tea.Cmd {
 		p := &printer{colour: true}
 		s.print(p)
 		p.line("")
-		printLevelChanges(p, changes.GetChanges())
+		printLevelHistory(p, changes)
 		return topAnswer{screen: p.buffer.String()}
 	}
 }
