@@ -140,7 +140,7 @@ func onlyNamed(all []*quoratev1.Partition, ids []string) ([]*quoratev1.Partition
 	return all, nil
 }
 
-func someOf(ids []string) string { return input.Clip(strings.Join(ids, ", "), maxParserText) }
+func someOf(ids []string) string { return input.Clip(strings.Join(ids, ", "), input.MaxParserText) }
 
 // aborts is what became of many aborts.
 type aborts struct {
