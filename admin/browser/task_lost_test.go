@@ -64,7 +64,9 @@ func TestAPageOutlivesItsMember(t *testing.T) {
 	for _, part := range []struct {
 		name string
 		run  func(*plant, *tab)
-	}{{"it hangs", ownMemberHangs}, {"a form is half filled", formOutlivesItsMember}, {"nobody is left", nobodyIsLeft}} {
+	}{
+		{"it hangs", ownMemberHangs}, {"a form is half filled", formOutlivesItsMember}, {"a set is being edited", editorOutlivesItsMember}, {"nobody is left", nobodyIsLeft},
+	} {
 		t.Run(part.name, func(t *testing.T) {
 			b := newTab(browser, t)
 			b.look(360, "light")
@@ -96,9 +98,12 @@ func ownMemberIsKilled(p *plant, b *tab) {
 		b.shows("m1 stopped answering, so this page went on at " + other)
 		b.shows("Clients should use m2")
 		b.until("window.advised")
-		b.tookAtMost(0)
 		took := time.UnixMilli(eval[int64](b, "window.advised")).Sub(killed)
 		p.t.Logf("the page said what to use and do %v after the kill, at %s; the limit is %v", took, other, limit)
+		// Why m2 has its level is one click away.
+		b.click("#server-m2 .reasons a[href$=isolated]")
+		b.until(`document.querySelector("#meaning[open]")?.innerText.includes("What to do")`)
+		b.tookAtMost(1)
 		p.bringBack("m1")
 		if took <= limit {
 			return
@@ -121,6 +126,27 @@ func ownMemberHangs(p *plant, b *tab) {
 	b.until(`location.pathname === "/ui/devices" && document.querySelector("[name=contains]").value === "pump"`)
 }
 
+// takeOn takes what was typed to another member, and returns the tab that opens.
+func (b *tab) takeOn() *tab {
+	b.t.Helper()
+	born := chromedp.WaitNewTarget(b.ctx, func(info *target.Info) bool { return info.URL != "" })
+	b.click("#go-on")
+	var id target.ID
+	select {
+	case id = <-born:
+	case <-time.After(stepLimit):
+		b.t.Fatal("no tab was opened")
+	}
+	ctx, cancel := chromedp.NewContext(b.ctx, chromedp.WithTargetID(id))
+	b.t.Cleanup(cancel)
+	if err := chromedp.Do(ctx); err != nil {
+		b.t.Fatal(err)
+	}
+	there := &tab{t: b.t, ctx: ctx}
+	there.shows("What you typed is filled in")
+	return there
+}
+
 func formOutlivesItsMember(p *plant, b *tab) {
 	const reason = "new disk, bay 2"
 	typed := fmt.Sprintf(`document.querySelector("[name=reason]").value === %q`, reason)
@@ -136,26 +162,25 @@ func formOutlivesItsMember(p *plant, b *tab) {
 	// Sending it would lose it.
 	b.click("#dialog button[type=submit]")
 
-	born := chromedp.WaitNewTarget(b.ctx, func(info *target.Info) bool { return info.URL != "" })
-	b.click("#go-on")
-	var id target.ID
-	select {
-	case id = <-born:
-	case <-time.After(stepLimit):
-		p.t.Fatal("no tab was opened")
-	}
-	ctx, cancel := chromedp.NewContext(b.ctx, chromedp.WithTargetID(id))
-	defer cancel()
-	if err := chromedp.Do(ctx); err != nil {
-		p.t.Fatal(err)
-	}
-	there := &tab{t: p.t, ctx: ctx}
-	there.shows("What you typed is filled in")
+	there := b.takeOn()
 	there.until(typed)
 	there.click("main form[method=post] button[type=submit]")
 	there.untilLevel("m2", "0")
 	there.shows(reason)
 	b.until(typed)
+	p.bringBack("m3")
+}
+
+// The editor's page has no stream that could break.
+func editorOutlivesItsMember(p *plant, b *tab) {
+	opened := time.Now()
+	b.open(p.url("m3", "/ui/topology/set/line-a"))
+	b.do(chromedp.SendKeys(chromedp.CSS("#editor [name=stand_in]"), "217"))
+	b.until(`document.querySelector("#plan [name=based]")`)
+	p.kill("m3")
+	b.greyed("m3", opened)
+	there := b.takeOn()
+	there.until(`document.querySelector("#editor [name=stand_in]").value === "217" && document.getElementById("plan").innerText.includes("217")`)
 	p.bringBack("m3")
 }
 

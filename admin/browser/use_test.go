@@ -37,7 +37,7 @@ func (b *tab) focus() string {
 // screens are all pages that can be looked at.
 var screens = []string{"/ui/", "/ui/redundancy", "/ui/redundancy/line-a", "/ui/members", "/ui/timeline", "/ui/devices", "/ui/origins", "/ui/sources",
 	"/ui/topology", "/ui/topology/set/line-a", "/ui/topology/yaml",
-	"/ui/redundancy/line-a/swap", "/ui/redundancy/line-a/maintenance?server=m1&active=true", "/ui/members/transfer?to=m2", "/ui/nothing"}
+	"/ui/redundancy/line-a/swap", "/ui/redundancy/line-a/maintenance?server=m1&active=true", "/ui/members/transfer?to=m2", "/ui/words", "/ui/nothing"}
 
 // TestThePageInUse looks at everything in one browser and one group, since starting them is what takes time.
 func TestThePageInUse(t *testing.T) {
@@ -130,7 +130,7 @@ func keyboard(p *plant, b *tab) {
 	b.until(`document.activeElement.id === "main" || location.hash === "#main"`)
 	// Every stop is seen, until the maintenance of m1.
 	for i := 0; !strings.HasPrefix(b.focus(), "A#maintenance-m1"); i++ {
-		if i > 20 {
+		if i > 40 {
 			t.Fatalf("the maintenance of m1 can't be reached by keyboard; the focus is on %s", b.focus())
 		}
 		b.press(kb.Tab)

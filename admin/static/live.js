@@ -32,7 +32,8 @@
   // What was typed ----------------------------------------------------------------------------------------------------
   const fieldsOf = (scope) => [...scope.querySelectorAll("input[name], select[name], textarea[name]")].filter((f) => !["hidden", "password", "file"].includes(f.type));
   const isTick = (field) => field.type === "checkbox" || field.type === "radio";
-  const basedOf = (scope) => scope.querySelector("[name=based]")?.value ?? "";
+  // basedOf is the generation or epoch that a form was made from.
+  const basedOf = (scope) => scope.querySelector("form[method=post]")?.querySelector("[name=based], [name=from]")?.value ?? "";
   const main = document.getElementById("main"), dialog = document.getElementById("dialog");
   // touched are the dialog and the page, once they hold somebody's work. A form that came back from being sent does from the start.
   const touched = new Set(posted ? [main] : []);
@@ -51,7 +52,7 @@
 
   // screen is this screen's address at any member. That of a change is in its form: it may be in a dialog, or have come back from being sent.
   const screen = () => {
-    const form = held()?.querySelector(".confirmation form[method=post]");
+    const form = held()?.querySelector(":scope > .confirmation form[method=post]");
     const url = new URL(form ? form.getAttribute("action") : location.href, location.href);
     for (const field of form?.querySelectorAll("input[type=hidden]") ?? []) {
       if (field.name !== "request" && field.name !== "based") url.searchParams.set(field.name, field.value);
@@ -106,7 +107,7 @@
     }
     const kept = held() ? "What you typed is kept here. " : "";
     if (!others.length) return [`${kept}There is no other member. Start ${member} again: this page goes on by itself then.`];
-    const links = others.flatMap((other) => [" ", element("a", { href: other.origin + screen(), target: held() ? "_blank" : "" }, `${other.member} (${other.origin})`)]);
+    const links = others.flatMap((other, i) => [i ? " or " : " ", element("a", { href: other.origin + screen(), target: held() ? "_blank" : "" }, `${other.member} (${other.origin})`)]);
     if (answering || others.some((other) => other.ask && other.answers === undefined)) {
       return [`${kept}Looking for another member.${location.protocol === "https:" ? " The browser may ask for your certificate." : ""} Or open`, ...links];
     }
