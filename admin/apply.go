@@ -3,8 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
-
-	"google.golang.org/protobuf/proto"
+	"strconv"
 
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -22,21 +21,21 @@ var rollbackChange = change{
 }
 
 // rollout reads the roll-out of the set that is meant.
-func (r *reader) rollout(ctx context.Context) (*quoratev1.GetOverviewResponse, *rolloutView, error) {
+func (r *reader) rollout(ctx context.Context) (*rolloutView, error) {
 	id := r.arguments["set"]
 	o, err := r.overview(ctx, id, 0)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	v := newRolloutView(rolloutOf(o, id))
 	if v == nil {
-		return nil, nil, notFound("set", "there is no roll-out in set "+id)
+		return nil, notFound("set", "there is no roll-out in set "+id)
 	}
-	return o, v, nil
+	return v, nil
 }
 
 func planResume(ctx context.Context, r *reader) (plan, error) {
-	_, v, err := r.rollout(ctx)
+	v, err := r.rollout(ctx)
 	if err != nil {
 		return plan{}, err
 	}
@@ -66,57 +65,49 @@ type rollbackView struct {
 	Draft draftView
 }
 
+// reasonNothingApplied is why a roll-out can't be given up that has nothing before it.
+const reasonNothingApplied = "NOTHING_APPLIED"
+
+func rollbackRequest(r *reader) *quoratev1.PlanChangeRequest {
+	return &quoratev1.PlanChangeRequest{Change: &quoratev1.PlanChangeRequest_RollbackSet{RollbackSet: r.arguments["set"]}}
+}
+
 func planRollback(ctx context.Context, r *reader) (plan, error) {
-	o, v, err := r.rollout(ctx)
+	v, err := r.rollout(ctx)
 	if err != nil {
 		return plan{}, err
 	}
 	p := plan{
-		Title: fmt.Sprintf("Roll generation %d back in %s", v.Generation, v.Set), Template: "redundancy.rollback", Back: setPath(v.Set),
-		Based: o.GetGeneration().GetNumber(), Wide: true,
+		Title: fmt.Sprintf("Roll generation %d back in %s", v.Generation, v.Set), Template: "redundancy.rollback", Data: rollbackView{rolloutView: v},
+		Back: setPath(v.Set), Wide: true,
 	}
-	view := rollbackView{rolloutView: v, To: lastApplied(v)}
-	if v.Unfinished && view.To != 0 {
-		if view.Draft, err = planRollbackTo(ctx, r, o.GetGeneration(), v.Set, view.To); err != nil {
-			return plan{}, err
+	if !v.Unfinished {
+		return p, nil
+	}
+	planned, err := r.planChange(ctx, rollbackRequest(r))
+	if err != nil {
+		if pageErrorOf(err).Reason == reasonNothingApplied {
+			return p, nil
 		}
-		p.Button, p.Danger = fmt.Sprintf("Publish generation %d", view.Draft.Next), true
-		p.Ask = fmt.Sprintf("Generation %d is given up in %s, which becomes as it was in generation %d.", v.Generation, v.Set, view.To)
+		return plan{}, err
 	}
-	p.Data = view
+	view := rollbackView{rolloutView: v, To: planned.GetRollbackTo(), Draft: newDraftView(planned.GetPlan())}
+	p.Data, p.Based, p.Outages = view, view.Draft.Based, view.Draft.Outages
+	p.Button, p.Danger = fmt.Sprintf("Publish generation %d", view.Draft.Next), true
+	p.Ask = fmt.Sprintf("Generation %d is given up in %s, which becomes as it was in generation %d.", v.Generation, v.Set, view.To)
+	p.Command = commandLine("apply", "rollback", v.Set, "--expect", strconv.FormatUint(p.Based, 10))
 	return p, nil
 }
 
-// lastApplied is what RollbackApply goes back to, 0 if there is nothing.
-func lastApplied(v *rolloutView) (generation uint64) {
-	for i, server := range v.Servers {
-		if i == 0 || server.GetAppliedGeneration() < generation {
-			generation = server.GetAppliedGeneration()
-		}
-	}
-	return generation
-}
-
-// planRollbackTo plans the draft that RollbackApply makes: the current topology, with one set as it was.
-func planRollbackTo(ctx context.Context, r *reader, current *quoratev1.Generation, set string, to uint64) (draftView, error) {
-	good, err := quoratev1.NewTopologyServiceClient(r.conn).GetTopology(ctx, &quoratev1.GetTopologyRequest{Read: r.local(), Generation: to})
-	if err != nil {
-		return draftView{}, err
-	}
-	before := findSet(good.GetGeneration().GetTopology(), set)
-	if before == nil {
-		return draftView{}, notFound("set", fmt.Sprintf("generation %d, the last that all servers applied, has no set %s", to, set))
-	}
-	draft := proto.CloneOf(current.GetTopology())
-	for i, s := range draft.GetSets() {
-		if s.GetId() == set {
-			draft.Sets[i] = before
-		}
-	}
-	return planDraft(ctx, r, draft, current.GetNumber())
-}
-
 func makeRollback(ctx context.Context, r *reader, o order) (done, error) {
+	// The service itself refuses, and audits, who may not; and it knows a form that is posted twice from one that was overtaken.
+	if r.may(quoratev1.ApplyService_RollbackApply_FullMethodName) {
+		request := rollbackRequest(r)
+		request.ExpectedGeneration = &o.based
+		if _, err := r.replan(ctx, o, request); err != nil && !overtaken(err) {
+			return done{}, err
+		}
+	}
 	answer, err := quoratev1.NewApplyServiceClient(r.conn).RollbackApply(ctx, &quoratev1.RollbackApplyRequest{
 		RequestId: o.id, Set: r.arguments["set"], ExpectedGeneration: &o.based,
 	})

@@ -36,6 +36,8 @@ type change struct {
 // plan is what a change will do.
 type plan struct {
 	Title string
+	// Outages are shown before all else, and give the form a box to tick; make has to look at it (order.accept).
+	Outages outages
 	// Template shows Data: what will happen.
 	Template string
 	Data     any
@@ -138,6 +140,10 @@ func (s *Server) confirm(w http.ResponseWriter, r *http.Request, c change, a arg
 			s.fail(w, r, conf.Error)
 			return
 		}
+	}
+	if len(conf.Outages) > 0 {
+		// The box is the second question.
+		conf.Danger, conf.Ask = true, ""
 	}
 	code := http.StatusOK
 	if !s.config.May(visitor(r).Role, c.method) {

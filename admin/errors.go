@@ -83,6 +83,8 @@ func pageErrorOf(err error) *pageError {
 	case t.Current != 0:
 		t.Title = "Another generation was published meanwhile"
 		t.Advice = "Generation " + strconv.FormatUint(t.Current, 10) + " is current. Nothing was changed. Look at what it brought, and begin a new draft."
+	case t.Reason == reasonOutage:
+		t.Title, t.Reason = "Refused: nothing was changed", ""
 	case t.Reason == reasonStaleEpoch:
 		t.Title = "The partition has moved on meanwhile"
 		t.Advice = "It is at epoch " + t.Epoch + " now, " + t.Phase + ". Nothing was changed. Look at what happened to it, and decide anew."

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,9 +36,8 @@ const maxMinutes = 30 * 24 * 60
 type maintenanceView struct {
 	Server serverView
 	Active bool
-	// Others are the other servers of the set, and Healthy says that one of them is.
-	Others  []serverView
-	Healthy bool
+	// Others are the other servers of the set, as they will be.
+	Others []plannedLevel
 	// Made is when the form was made, in Unix seconds.
 	Made int64
 }
@@ -63,23 +63,32 @@ func planMaintenance(ctx context.Context, r *reader) (plan, error) {
 	for _, server := range newSetView(o, findSet(o.GetGeneration().GetTopology(), r.arguments["set"]), r).Servers {
 		if server.ID == id {
 			view.Server = server
-			continue
-		}
-		view.Others = append(view.Others, server)
-		if value, err := strconv.Atoi(server.Level.Value); err == nil && value >= healthy {
-			view.Healthy = true
 		}
 	}
 	if view.Server.ID == "" {
 		return plan{}, notFound("server", fmt.Sprintf("set %s has no server %q", r.arguments["set"], id))
 	}
 	p := plan{Template: "redundancy.maintenance", Data: view, Back: setPath(r.arguments["set"])}
-	if active {
-		p.Title, p.Button, p.Danger, p.Inputs = "Put "+id+" into maintenance", "Put "+id+" into maintenance", true, "redundancy.maintenanceInputs"
-	} else {
-		p.Title, p.Button = "End the maintenance of "+id, "End maintenance"
+	if !active {
+		p.Title, p.Button, p.Command = "End the maintenance of "+id, "End maintenance", commandLine("maintenance", "off", id)
+		return p, nil
 	}
+	planned, err := r.planChange(ctx, maintenanceRequest(id))
+	if err != nil {
+		return plan{}, err
+	}
+	for _, rollout := range planned.GetPlan().GetRollouts() {
+		for _, step := range newPlannedView(rollout).Steps {
+			view.Others = slices.DeleteFunc(step.Levels, func(l plannedLevel) bool { return l.Server == id })
+		}
+	}
+	p.Title, p.Button, p.Danger, p.Inputs = "Put "+id+" into maintenance", "Put "+id+" into maintenance", true, "redundancy.maintenanceInputs"
+	p.Data, p.Outages, p.Command = view, planned.GetPlan().GetOutages(), commandLine("maintenance", "on", id)
 	return p, nil
+}
+
+func maintenanceRequest(server string) *quoratev1.PlanChangeRequest {
+	return &quoratev1.PlanChangeRequest{Change: &quoratev1.PlanChangeRequest_MaintenanceOf{MaintenanceOf: server}}
 }
 
 func makeMaintenance(ctx context.Context, r *reader, o order) (done, error) {
@@ -92,6 +101,12 @@ func makeMaintenance(ctx context.Context, r *reader, o order) (done, error) {
 	}
 	if request.Active {
 		request.EstimatedReturn = back
+	}
+	// The service itself refuses, and audits, who may not.
+	if request.Active && r.may(quoratev1.MaintenanceService_SetMaintenance_FullMethodName) {
+		if _, err := r.replan(ctx, o, maintenanceRequest(request.GetServer())); err != nil {
+			return done{}, err
+		}
 	}
 	answer, err := quoratev1.NewMaintenanceServiceClient(r.conn).SetMaintenance(ctx, request)
 	if err != nil {

@@ -3,8 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
-
-	"google.golang.org/protobuf/proto"
+	"strconv"
 
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -14,12 +13,6 @@ var swapChange = change{
 	pattern: redundancyPath + "/{set}/swap", params: []string{"set", "to"}, method: quoratev1.TopologyService_PublishTopology_FullMethodName,
 	plan: planSwap, make: makeSwap,
 }
-
-// Roles, as topologies write them.
-const (
-	rolePrimary = "Primary"
-	roleBackup  = "Backup"
-)
 
 // draftView is a draft with its plan.
 type draftView struct {
@@ -31,6 +24,7 @@ type draftView struct {
 	Action  string
 	Changes []*quoratev1.TopologyChange
 	Plans   []plannedView
+	Outages outages
 }
 
 // plannedView is how a set gets there.
@@ -52,6 +46,17 @@ type plannedLevel struct {
 	Level        level
 }
 
+func newPlannedLevel(p *quoratev1.PlannedLevel) plannedLevel {
+	if p.GetSilent() {
+		return plannedLevel{p.GetServer(), p.GetRole(), noAnswer}
+	}
+	l := newLevel(p.GetLevel(), p.GetBand(), p.GetRole())
+	if l.Band == "Authoritative" {
+		l.Band = "" // The table is wide, and only what is not usual needs a word.
+	}
+	return plannedLevel{p.GetServer(), p.GetRole(), l}
+}
+
 // clientKinds say what a client of each kind does (PlannedClient.kind).
 var clientKinds = map[string]string{
 	"standard":    "stays while its server is Healthy",
@@ -65,18 +70,7 @@ func newPlannedView(p *quoratev1.PlannedRollout) plannedView {
 	for i, step := range p.GetSteps() {
 		s := plannedStep{Action: step.GetAction(), Clients: step.GetClients()}
 		for _, planned := range step.GetLevels() {
-			l := newLevel(planned.GetLevel(), "", planned.GetRole())
-			switch {
-			case planned.GetLevel() == 0:
-				l.Tone = toneOff
-			case step.GetAction() == "apply "+planned.GetServer():
-				l.Band = "Mid-apply"
-			case planned.GetLevel() >= healthy:
-				l.Tone = toneGood
-			default:
-				l.Tone = toneStandby
-			}
-			s.Levels = append(s.Levels, plannedLevel{planned.GetServer(), planned.GetRole(), l})
+			s.Levels = append(s.Levels, newPlannedLevel(planned))
 			if i == 0 {
 				v.Servers = append(v.Servers, planned.GetServer())
 			}
@@ -101,108 +95,69 @@ func findSet(t *quoratev1.Topology, id string) *quoratev1.RedundantSet {
 	return nil
 }
 
-// swapped returns a topology in which a server of the set is the Primary, and who was before.
-func swapped(t *quoratev1.Topology, set, to string) (draft *quoratev1.Topology, from string, err error) {
-	draft = proto.CloneOf(t)
-	s := findSet(draft, set)
-	if s == nil {
-		return nil, "", notFound("set", "the topology has no set "+set)
-	}
-	found := false
-	for _, server := range s.GetServers() {
-		if server.GetRole() == rolePrimary {
-			from = server.GetMember()
-			server.Role = roleBackup
-		}
-		if server.GetMember() == to {
-			found, server.Role = true, rolePrimary
-		}
-	}
-	switch {
-	case !found:
-		return nil, "", notFound("to", fmt.Sprintf("set %s has no server %q", set, to))
-	case from == to:
-		return nil, "", invalid("to", fmt.Sprintf("%s is the Primary already", to))
-	}
-	return draft, from, nil
-}
-
-// heirs returns the servers of a set that are not its Primary, the fittest first.
-func heirs(o *quoratev1.GetOverviewResponse, set *quoratev1.RedundantSet) []string {
-	var fit, others []string
-	for _, server := range set.GetServers() {
-		if server.GetRole() == rolePrimary {
-			continue
-		}
-		if m := memberOf(o, server.GetMember()); m.GetReachable() && (m.GetBand() == "Authoritative" || m.GetBand() == "Isolated") {
-			fit = append(fit, server.GetMember())
-		} else {
-			others = append(others, server.GetMember())
-		}
-	}
-	return append(fit, others...)
+func swapRequest(r *reader) *quoratev1.PlanChangeRequest {
+	return &quoratev1.PlanChangeRequest{Change: &quoratev1.PlanChangeRequest_Swap_{Swap: &quoratev1.PlanChangeRequest_Swap{Set: r.arguments["set"], To: r.arguments["to"]}}}
 }
 
 func planSwap(ctx context.Context, r *reader) (plan, error) {
-	id, to := r.arguments["set"], r.arguments["to"]
-	o, err := r.overview(ctx, "", 0)
+	planned, err := r.planChange(ctx, swapRequest(r))
 	if err != nil {
 		return plan{}, err
 	}
-	set := findSet(o.GetGeneration().GetTopology(), id)
-	others := heirs(o, set)
-	if to == "" && len(others) > 0 {
-		to = others[0]
-		r.arguments["to"] = to // It goes with the form.
+	id, from, to := r.arguments["set"], planned.GetFrom(), planned.GetTo()
+	r.arguments["to"] = to // It goes with the form.
+	view := newDraftView(planned.GetPlan())
+	view.Set, view.From, view.To, view.Others, view.Action = id, from, to, planned.GetBackups(), setPath(id)+"/swap"
+	former := ""
+	if from != "" {
+		former = ", and " + from + " a Backup"
 	}
-	draft, from, err := swapped(o.GetGeneration().GetTopology(), id, to)
-	if err != nil {
-		return plan{}, err
-	}
-	view, err := planDraft(ctx, r, draft, o.GetGeneration().GetNumber())
-	if err != nil {
-		return plan{}, err
-	}
-	view.Set, view.From, view.To, view.Others, view.Action = id, from, to, others, setPath(id)+"/swap"
 	return plan{
-		Title: "Draft: make " + to + " the Primary of " + id, Template: "redundancy.draft", Data: view, Wide: true,
+		Title: "Draft: make " + to + " the Primary of " + id, Outages: view.Outages, Template: "redundancy.draft", Data: view, Wide: true,
 		Button: fmt.Sprintf("Publish generation %d", view.Next), Back: setPath(id), Based: view.Based,
-		Ask: fmt.Sprintf("%s becomes the Primary of %s, and %s a Backup. Clients that follow the standard move to %s.", to, id, from, to),
+		Ask:     fmt.Sprintf("%s becomes the Primary of %s%s. Clients that follow the standard move to %s.", to, id, former, to),
+		Command: commandLine("topology", "swap", id, "--to", to, "--expect", strconv.FormatUint(view.Based, 10)),
 	}, nil
 }
 
-// planDraft asks the group what publishing a draft would bring.
-func planDraft(ctx context.Context, r *reader, draft *quoratev1.Topology, based uint64) (draftView, error) {
-	planned, err := quoratev1.NewTopologyServiceClient(r.conn).PlanTopology(ctx, &quoratev1.PlanTopologyRequest{Topology: draft, ExpectedGeneration: &based})
-	if err != nil {
-		return draftView{}, err
+// newDraftView shows what the group says that publishing a draft would bring.
+func newDraftView(planned *quoratev1.PlanTopologyResponse) draftView {
+	view := draftView{
+		Based: max(planned.GetNextGeneration(), 1) - 1, Next: planned.GetNextGeneration(), Digest: planned.GetDigest(), Changes: planned.GetChanges(),
+		Outages: planned.GetOutages(),
 	}
-	view := draftView{Based: based, Next: planned.GetNextGeneration(), Digest: planned.GetDigest(), Changes: planned.GetChanges()}
 	for _, rollout := range planned.GetRollouts() {
-		// Of a set that nothing happens to the plan has the beginning and the end alone.
-		if len(rollout.GetSteps()) > 2 {
+		if rollout.GetConcerned() {
 			view.Plans = append(view.Plans, newPlannedView(rollout))
 		}
 	}
-	return view, nil
+	return view
 }
 
-// makeSwap publishes the draft, which it makes again of the generation that it was based on: the form carries what the draft was, not the document.
+// makeSwap publishes the draft, which the group makes again: the form carries what the draft was, not the document.
 func makeSwap(ctx context.Context, r *reader, o order) (done, error) {
 	id := r.arguments["set"]
 	client := quoratev1.NewTopologyServiceClient(r.conn)
-	if o.based == 0 {
+	switch {
+	case o.based == 0:
 		return done{}, invalid(basedField, "is missing: a draft is based on a generation")
+	case r.arguments["to"] == "":
+		return done{}, invalid("to", "is missing")
 	}
-	based, err := client.GetTopology(ctx, &quoratev1.GetTopologyRequest{Generation: o.based})
+	request := swapRequest(r)
+	request.ExpectedGeneration = &o.based
+	planned, err := r.replan(ctx, o, request)
+	if overtaken(err) {
+		// It may be by this very form, posted twice.
+		next, _ := client.GetTopology(ctx, &quoratev1.GetTopologyRequest{Generation: o.based + 1})
+		if next.GetGeneration().GetPublishRequestId() == o.id {
+			return published(next.GetGeneration(), next.GetHeader(), id), nil
+		}
+	}
 	if err != nil {
 		return done{}, err
 	}
-	draft, _, err := swapped(based.GetGeneration().GetTopology(), id, r.arguments["to"])
-	if err != nil {
-		return done{}, err
-	}
-	answer, err := client.PublishTopology(ctx, &quoratev1.PublishTopologyRequest{RequestId: o.id, ExpectedGeneration: &o.based, Topology: draft})
+	answer, err := client.PublishTopology(ctx, &quoratev1.PublishTopologyRequest{RequestId: o.id, ExpectedGeneration: &o.based, Topology: planned.GetDraft()})
 	if err != nil {
 		return done{}, err
 	}

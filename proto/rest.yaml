@@ -5,6 +5,7 @@ http:
   rules:
     - {selector: quorate.v1.TopologyService.GetTopology, get: /v1/topology}
     - {selector: quorate.v1.TopologyService.PlanTopology, post: "/v1/topology:plan", body: "*"}
+    - {selector: quorate.v1.TopologyService.PlanChange, post: "/v1/topology:planChange", body: "*"}
     - {selector: quorate.v1.TopologyService.PublishTopology, post: "/v1/topology:publish", body: "*"}
     - {selector: quorate.v1.TopologyService.ListGenerations, get: /v1/topology/generations}
     - {selector: quorate.v1.TopologyService.DiffTopology, get: "/v1/topology:diff"}

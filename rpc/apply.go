@@ -57,7 +57,10 @@ func (a *applyService) RollbackApply(ctx context.Context, request *quoratev1.Rol
 			return &quoratev1.RollbackApplyResponse{Header: header, Generation: g}, nil
 		}
 	}
-	draft, err := rollbackDraft(view.State, request)
+	if refusal := view.State.CheckExpected(request.GetExpectedGeneration()); refusal != nil {
+		return nil, refusal
+	}
+	draft, err := rollbackDraft(view.State, request.GetSet())
 	if err != nil {
 		return nil, err
 	}
@@ -71,33 +74,30 @@ func (a *applyService) RollbackApply(ctx context.Context, request *quoratev1.Rol
 }
 
 // rollbackDraft is the current topology with one set of an older generation.
-func rollbackDraft(state *fsm.State, request *quoratev1.RollbackApplyRequest) (*quoratev1.Topology, error) {
-	if refusal := state.CheckExpected(request.GetExpectedGeneration()); refusal != nil {
-		return nil, refusal
-	}
-	rollout, ok := state.Rollout(request.GetSet())
+func rollbackDraft(state *fsm.State, id string) (*quoratev1.Topology, error) {
+	rollout, ok := state.Rollout(id)
 	if !ok {
-		return nil, noSet(request.GetSet())
+		return nil, noSet(id)
 	}
 	if rollout.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_DONE {
 		return nil, precondition(ReasonRolloutDone, "set", "every server of set %s has applied generation %d: there is nothing to give up",
-			request.GetSet(), rollout.GetGeneration())
+			id, rollout.GetGeneration())
 	}
-	good, ok := state.LastApplied(request.GetSet())
+	good, ok := state.LastApplied(id)
 	if !ok {
-		return nil, precondition(ReasonNothingApplied, "set", "there is no generation that every server of set %s has applied", request.GetSet())
+		return nil, precondition(ReasonNothingApplied, "set", "there is no generation that every server of set %s has applied", id)
 	}
 	generation, refusal := state.WholeGeneration(good)
 	if refusal != nil {
 		return nil, refusal
 	}
-	before := fsm.FindSet(generation.GetTopology(), request.GetSet())
+	before := fsm.FindSet(generation.GetTopology(), id)
 	if before == nil {
-		return nil, precondition(ReasonNothingApplied, "set", "set %s is not in generation %d, the last that its servers applied", request.GetSet(), good)
+		return nil, precondition(ReasonNothingApplied, "set", "set %s is not in generation %d, the last that its servers applied", id, good)
 	}
 	draft := proto.CloneOf(state.CurrentGeneration().GetTopology())
 	for i, set := range draft.GetSets() {
-		if set.GetId() == request.GetSet() {
+		if set.GetId() == id {
 			draft.Sets[i] = before
 		}
 	}

@@ -31,21 +31,27 @@ type predicted struct {
 	band redundancy.Band
 }
 
-// plannedLevel is what a server advertises that has its lease and sees its peers. What else there is to say of it is in the inputs.
+// plannedLevel is what a server advertises that has its lease. What else there is to say of it is in the inputs.
 func plannedLevel(set *quoratev1.RedundantSet, server *quoratev1.RedundantServer, in redundancy.Inputs) predicted {
-	in.Set, in.Role, in.Policies = set.GetId(), server.GetRole(), redundancy.PoliciesOf(set)
 	in.Lease = max(in.Lease, redundancy.Confirmed)
 	if server.GetRole() == fsm.RolePrimary {
 		in.Lease = redundancy.Granted
 	}
+	return evaluate(set, server, in)
+}
+
+func evaluate(set *quoratev1.RedundantSet, server *quoratev1.RedundantServer, in redundancy.Inputs) predicted {
+	in.Set, in.Role, in.Policies = set.GetId(), server.GetRole(), redundancy.PoliciesOf(set)
 	level := redundancy.Evaluate(in)
-	return predicted{&quoratev1.PlannedLevel{Set: set.GetId(), Server: server.GetMember(), Role: server.GetRole(), Level: uint32(level.Value)}, level.Band}
+	return predicted{&quoratev1.PlannedLevel{
+		Set: set.GetId(), Server: server.GetMember(), Role: server.GetRole(), Level: uint32(level.Value), Band: level.Band.String(),
+	}, level.Band}
 }
 
 // planRollouts says what publishing a draft leads to, set by set. It is a rehearsal: the draft is published on a copy of the state, and each
 // server whose turn it is applies there, until there is nothing left to do. So the order is that of the state machine itself, and the levels are those of the function
-// that servers use. What it takes for granted is that every server runs, sees the others, and applies well.
-func planRollouts(state *fsm.State, publish *logv1.PublishTopology) ([]*quoratev1.PlannedRollout, error) {
+// that servers use. What it takes for granted is that every server stays as fit as it is, and applies well if it answers.
+func planRollouts(state *fsm.State, fit fitness, publish *logv1.PublishTopology) ([]*quoratev1.PlannedRollout, error) {
 	before := state
 	state = state.Snapshot()
 	r := &rehearsal{state: state}
@@ -60,9 +66,11 @@ func planRollouts(state *fsm.State, publish *logv1.PublishTopology) ([]*quoratev
 	planned := make([]*quoratev1.PlannedRollout, 0, len(outcome.GetGenerationPublished().GetTopology().GetSets()))
 	for _, set := range outcome.GetGenerationPublished().GetTopology().GetSets() {
 		p := &plan{
-			rehearsal: rehearsal{state: state.Snapshot()}, set: set.GetId(), clients: clientsOf(before, set.GetId()),
+			rehearsal: rehearsal{state: state.Snapshot()}, fit: fit, set: set.GetId(), clients: clientsOf(fit.levelsOf(before, set.GetId())),
 			rollout: &quoratev1.PlannedRollout{Set: set.GetId(), Policies: set.GetPolicies(), Notes: notesOn(set)},
 		}
+		begun, ok := state.Rollout(set.GetId())
+		p.rollout.Concerned = !ok || begun.GetGeneration() == outcome.GetGenerationPublished().GetNumber()
 		if err := p.walk(); err != nil {
 			return nil, err
 		}
@@ -117,6 +125,7 @@ func (r *rehearsal) play(c *logv1.Command) (*logv1.Outcome, error) {
 // plan walks through one set's roll-out.
 type plan struct {
 	rehearsal
+	fit     fitness
 	set     string
 	rollout *quoratev1.PlannedRollout
 	clients []*quoratev1.PlannedClient
@@ -152,7 +161,10 @@ func (p *plan) waiting(r *quoratev1.Rollout) string {
 		return "wait until " + to + " can take over"
 	}
 	for _, s := range r.GetServers() {
-		if _, waitingFor, ok := p.state.MayApply(s.GetServer()); !ok && waitingFor != "" {
+		switch _, waitingFor, ok := p.state.MayApply(s.GetServer()); {
+		case ok && p.fit.absent(s.GetServer()):
+			return "wait for " + s.GetServer()
+		case !ok && waitingFor != "":
 			return "wait for " + waitingFor
 		}
 	}
@@ -166,12 +178,12 @@ func (p *plan) next() (went bool, err error) {
 	}
 	r, _ := p.state.Rollout(p.set)
 	for _, s := range r.GetServers() {
-		if generation, _, ok := p.state.MayApply(s.GetServer()); ok {
+		if generation, _, ok := p.state.MayApply(s.GetServer()); ok && !p.fit.absent(s.GetServer()) {
 			return true, p.apply(s, generation)
 		}
 	}
 	to, generation, due := p.state.HandOverDue(p.set)
-	if !due || p.level(to).band != redundancy.Authoritative {
+	if !due || p.fit.levelIn(p.state, to).band != redundancy.Authoritative {
 		return false, nil
 	}
 	if _, err := p.play(&logv1.Command{Body: &logv1.Command_SwapRoles{SwapRoles: &logv1.SwapRoles{
@@ -183,11 +195,15 @@ func (p *plan) next() (went bool, err error) {
 	return true, nil
 }
 
-// endLeases ends the apply leases that are open in the set already, of which the levels tell before: each will end some time.
+// endLeases ends the apply leases that are open in the set already, of which the levels tell before: each will end some time, unless it
+// is for an absent server to end it.
 func (p *plan) endLeases() (left bool, err error) {
 	for _, l := range p.state.Leases("", false) {
 		server := l.GetKey().GetServer()
 		if set, _, ok := p.state.Server(server); l.GetSet() != p.set && (!ok || set.GetId() != p.set) {
+			continue
+		}
+		if l.GetRollout() && p.fit.absent(server) {
 			continue
 		}
 		for i := range l.GetWindows() {
@@ -230,55 +246,8 @@ func (p *plan) apply(s *quoratev1.ServerApply, generation uint64) error {
 	return err
 }
 
-// level is what a server advertises at this point of the rehearsal.
-func (p *plan) level(server string) predicted {
-	return levelIn(p.state, server)
-}
-
-func levelIn(state *fsm.State, member string) predicted {
-	set, server, _ := state.Server(member)
-	in := inputsIn(state, member)
-	if standInOf(state, set) == member {
-		in.Lease = redundancy.StandIn
-	}
-	return plannedLevel(set, server, in)
-}
-
-func inputsIn(state *fsm.State, member string) redundancy.Inputs {
-	_, maintenance := state.Maintenance(member)
-	return redundancy.Inputs{Generation: state.CurrentGeneration().GetNumber(), MidApply: state.MidApply(member), Maintenance: maintenance}
-}
-
-// standInOf returns the Backup that stands in for a Primary that yields, empty if none does. Of
-// several that are fit it is the one with the right, or else any: here the first.
-func standInOf(state *fsm.State, set *quoratev1.RedundantSet) (standIn string) {
-	if !fsm.IsGateway(set) || set.GetPolicies().GetStandIn() == 0 {
-		return ""
-	}
-	for _, server := range set.GetServers() {
-		level := plannedLevel(set, server, inputsIn(state, server.GetMember()))
-		_, holds := state.Serving(server.GetMember())
-		switch primary := server.GetRole() == fsm.RolePrimary; {
-		case primary && level.GetLevel() >= redundancy.Healthy:
-			return ""
-		case !primary && level.band == redundancy.Authoritative && (standIn == "" || holds):
-			standIn = server.GetMember()
-		}
-	}
-	return standIn
-}
-
-// levelsOf is what the servers of a set advertise, in the order of the document; nothing if there is no such set.
-func levelsOf(state *fsm.State, set string) []*quoratev1.PlannedLevel {
-	var planned []*quoratev1.PlannedLevel
-	for _, server := range fsm.FindSet(state.CurrentGeneration().GetTopology(), set).GetServers() {
-		planned = append(planned, levelIn(state, server.GetMember()).PlannedLevel)
-	}
-	return planned
-}
-
 func (p *plan) step(action string) {
-	levels := levelsOf(p.state, p.set)
+	levels := p.fit.levelsOf(p.state, p.set)
 	for i, client := range p.clients {
 		p.clients[i] = follow(client, levels)
 	}
@@ -299,8 +268,7 @@ const (
 )
 
 // clientsOf is where the clients are before: on the best server of the set that there was.
-func clientsOf(before *fsm.State, set string) []*quoratev1.PlannedClient {
-	levels := levelsOf(before, set)
+func clientsOf(levels []*quoratev1.PlannedLevel) []*quoratev1.PlannedClient {
 	clients := make([]*quoratev1.PlannedClient, 0, 3)
 	for _, kind := range []string{clientStandard, clientHighest, clientHealthyOnly} {
 		client := follow(&quoratev1.PlannedClient{Kind: kind}, levels)
@@ -339,6 +307,9 @@ func follow(client *quoratev1.PlannedClient, levels []*quoratev1.PlannedLevel) *
 		if own < redundancy.Healthy && (healthy || own <= 1 && best.GetLevel() > own) {
 			next = best.GetServer()
 		}
+	}
+	if slices.ContainsFunc(levels, func(l *quoratev1.PlannedLevel) bool { return l.GetServer() == next && l.GetSilent() }) {
+		next = ""
 	}
 	return &quoratev1.PlannedClient{Kind: client.GetKind(), Server: next, Moved: next != client.GetServer()}
 }

@@ -24,7 +24,7 @@ func TestPlanSaysThatHotBackupsAreNotHealthy(t *testing.T) {
 		} {
 			set := lineOf("line-a", &quoratev1.RedundancyPolicies{HotBackupsHealthy: c.healthy}, c.servers...)
 			set.Mode = c.mode
-			planned, err := planRollouts(s.state(), s.publishOf(only(set)))
+			planned, err := planRollouts(s.state(), nil, s.publishOf(only(set)))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -21,11 +21,11 @@ func TestPlanShowsWhoStandsInForAPrimaryInMaintenance(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if level := levelIn(r.state, "m2").GetLevel(); level != 100 {
+		if level := fitness(nil).levelIn(r.state, "m2").GetLevel(); level != 100 {
 			t.Errorf("in a set without sources the Backup has %d", level)
 		}
 		set.Sources = []*quoratev1.Source{{Id: "plc", Urls: []string{"opc.tcp://plc:4840"}}}
-		planned, err := planRollouts(r.state, &logv1.PublishTopology{ExpectedGeneration: 1, Topology: s.publishOf(only(set)).GetTopology()})
+		planned, err := planRollouts(r.state, nil, &logv1.PublishTopology{ExpectedGeneration: 1, Topology: s.publishOf(only(set)).GetTopology()})
 		if err != nil {
 			t.Fatal(err)
 		}

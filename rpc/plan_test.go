@@ -128,7 +128,7 @@ func (s *simGroup) publishOf(d draft) *logv1.PublishTopology {
 func (s *simGroup) put(d draft) (planned []*quoratev1.PlannedRollout, reason string) {
 	s.t.Helper()
 	publish := s.publishOf(d)
-	planned, err := planRollouts(s.state(), publish)
+	planned, err := planRollouts(s.state(), nil, publish)
 	r := s.propose(&logv1.Command{Body: &logv1.Command_PublishTopology{PublishTopology: publish}}).GetRefusal()
 	var refusal *fsm.Refusal
 	if errors.As(err, &refusal) && refusal.GetReason() == r.GetReason() && refusal.GetField() == r.GetField() {

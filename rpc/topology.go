@@ -35,45 +35,6 @@ func (t *topologyService) GetTopology(ctx context.Context, request *quoratev1.Ge
 	return &quoratev1.GetTopologyResponse{Header: header, Generation: generation}, nil
 }
 
-// PlanTopology answers from a linearizable view what publishing would answer from the log.
-func (t *topologyService) PlanTopology(ctx context.Context, request *quoratev1.PlanTopologyRequest) (*quoratev1.PlanTopologyResponse, error) {
-	view, header, err := t.server.read(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	if request.ExpectedGeneration != nil {
-		if refusal := view.State.CheckExpected(request.GetExpectedGeneration()); refusal != nil {
-			return nil, refusal
-		}
-	}
-	draft, refusal := fsm.ValidateTopology(view.State, composedTopology(request.GetTopology()))
-	if refusal != nil {
-		return nil, refusal
-	}
-	publish := &logv1.PublishTopology{
-		ExpectedGeneration: view.State.CurrentGeneration().GetNumber(), Topology: draft, Force: request.GetForce(),
-	}
-	admitted := view.State.Admit(fsm.PublishCommand(publish))
-	if refusal := fsm.RefusalOf(admitted.Outcome); refusal != nil {
-		return nil, refusal
-	}
-	rollouts, err := planRollouts(view.State, publish)
-	if err != nil {
-		return nil, err
-	}
-	noteHealthURLs(rollouts, draft, t.server.config.AllowHealthURL)
-	current := view.State.CurrentGeneration()
-	next := current.GetNumber() + 1
-	return &quoratev1.PlanTopologyResponse{
-		Header:         header,
-		NextGeneration: next,
-		Digest:         fsm.TopologyDigest(draft),
-		Changes:        fsm.Diff(current.GetTopology(), draft),
-		Levels:         plannedLevels(draft, next),
-		Rollouts:       rollouts,
-	}, nil
-}
-
 // PublishTopology makes a draft the next generation.
 func (t *topologyService) PublishTopology(ctx context.Context, request *quoratev1.PublishTopologyRequest) (*quoratev1.PublishTopologyResponse, error) {
 	draft := composedTopology(request.GetTopology())

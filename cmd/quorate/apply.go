@@ -123,16 +123,16 @@ func newApplyResume(o *options) *cobra.Command {
 
 func newApplyRollback(o *options) *cobra.Command {
 	draft := &draftFlags{}
-	confirm := &confirmation{}
 	cmd := &cobra.Command{
 		Use:   "rollback SET",
 		Short: "Give a roll-out up: publish the set as it was when all its servers had applied it, as a new generation",
 		Args:  cobra.ExactArgs(1),
 	}
 	draft.addExpect(cmd)
-	confirm.add(cmd)
+	outage := addOutageFlags(cmd, o)
+	outage.confirm.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, arguments []string) error {
-		if err := confirm.ask(o, "give up the roll-out of set "+arguments[0]); err != nil {
+		if err := outage.alsoAsk("give up the roll-out of set " + arguments[0]); err != nil {
 			return err
 		}
 		group, err := o.connect()
@@ -140,10 +140,15 @@ func newApplyRollback(o *options) *cobra.Command {
 			return err
 		}
 		defer group.Close()
-		return draft.publish(cmd, o, func(_ quoratev1.TopologyServiceClient, id string, expect uint64) (published, error) {
-			return quoratev1.NewApplyServiceClient(group).RollbackApply(cmd.Context(), &quoratev1.RollbackApplyRequest{
-				RequestId: id, Set: arguments[0], ExpectedGeneration: &expect,
+		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (answer published, err error) {
+			plan := planOf(client, &quoratev1.PlanChangeRequest{ExpectedGeneration: &expect, Change: &quoratev1.PlanChangeRequest_RollbackSet{RollbackSet: arguments[0]}})
+			err = outage.guard(cmd.Context(), plan, func() (err error) {
+				answer, err = quoratev1.NewApplyServiceClient(group).RollbackApply(cmd.Context(), &quoratev1.RollbackApplyRequest{
+					RequestId: id, Set: arguments[0], ExpectedGeneration: &expect,
+				})
+				return err
 			})
+			return answer, err
 		})
 	}
 	return cmd

@@ -21,13 +21,23 @@ func (c *confirmation) add(cmd *cobra.Command) {
 
 // ask returns nil if the change was confirmed.
 func (c *confirmation) ask(o *options, change string) error {
-	if c.yes {
-		return nil
+	if err := c.possible(o, change); err != nil || c.yes {
+		return err
 	}
-	if !isTerminal(o.std.in) {
+	return o.question("Really " + change + "?")
+}
+
+// possible fails where an answer is needed and nobody can give one.
+func (c *confirmation) possible(o *options, change string) error {
+	if !c.yes && !isTerminal(o.std.in) {
 		return fmt.Errorf("--yes: needed to %s, because standard input is not a terminal", change)
 	}
-	if _, err := fmt.Fprintf(o.std.err, "Really %s? [y/N] ", change); err != nil {
+	return nil
+}
+
+// question returns nil if the answer at the terminal is yes.
+func (o *options) question(text string) error {
+	if _, err := fmt.Fprintf(o.std.err, "%s [y/N] ", text); err != nil {
 		return err
 	}
 	answer, err := bufio.NewReader(o.std.in).ReadString('\n')

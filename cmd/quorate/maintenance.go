@@ -33,6 +33,7 @@ func newMaintenanceOn(o *options) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&request.Reason, "reason", "", "why, for people; up to 256 bytes")
 	cmd.Flags().StringVar(&back, "return", "", "when it is expected back: a duration such as 2h, or a `TIME` such as 2026-01-02T15:04:05Z")
+	outage := addOutageFlags(cmd, o)
 	cmd.RunE = func(cmd *cobra.Command, arguments []string) error {
 		if back != "" {
 			at, err := parseReturn(back, time.Now())
@@ -41,7 +42,10 @@ func newMaintenanceOn(o *options) *cobra.Command {
 			}
 			request.EstimatedReturn = timestamppb.New(at)
 		}
-		return o.setMaintenance(cmd, request, arguments[0])
+		return o.topology(func(client quoratev1.TopologyServiceClient) error {
+			plan := planOf(client, &quoratev1.PlanChangeRequest{Change: &quoratev1.PlanChangeRequest_MaintenanceOf{MaintenanceOf: arguments[0]}})
+			return outage.guard(cmd.Context(), plan, func() error { return o.setMaintenance(cmd, request, arguments[0]) })
+		})
 	}
 	return cmd
 }

@@ -20,7 +20,7 @@ func newTopology(o *options) *cobra.Command {
 		RunE:  noVerb,
 	}
 	cmd.AddCommand(newTopologyGet(o), newTopologyPlan(o), newTopologyPublish(o), newTopologyHistory(o), newTopologyDiff(o), newTopologyRollback(o))
-	cmd.AddCommand(newTopologyAddServer(o))
+	cmd.AddCommand(newTopologySwap(o), newTopologyAddServer(o))
 	return cmd
 }
 
@@ -84,19 +84,7 @@ func newTopologyPlan(o *options) *cobra.Command {
 				return err
 			}
 			o.planSources(cmd.Context(), topology, answer)
-			return o.show(answer, func(p *printer) {
-				p.line("would become generation %d, digest %s", answer.GetNextGeneration(), short(answer.GetDigest()))
-				printChanges(p, answer.GetChanges())
-				rows := make([][]cell, 0, len(answer.GetLevels()))
-				for _, level := range answer.GetLevels() {
-					rows = append(rows, text(level.GetSet(), level.GetServer(), level.GetRole(), level.GetLevel()))
-				}
-				p.table([]string{"SET", "SERVER", "ROLE", "LEVEL ONCE HEALTHY"}, rows)
-				for _, rollout := range answer.GetRollouts() {
-					p.line("")
-					printPlannedRollout(p, rollout)
-				}
-			})
+			return o.show(answer, func(p *printer) { printPlan(p, answer) })
 		})
 	}
 	return cmd
@@ -112,15 +100,23 @@ func newTopologyPublish(o *options) *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	draft.add(cmd)
+	outage := addOutageFlags(cmd, o)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		topology, err := readTopology(o.std.in, draft.file)
 		if err != nil {
 			return err
 		}
-		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (published, error) {
-			return client.PublishTopology(cmd.Context(), &quoratev1.PublishTopologyRequest{
-				RequestId: id, ExpectedGeneration: &expect, Topology: topology, Force: draft.force,
+		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (answer published, err error) {
+			plan := func(ctx context.Context) (*quoratev1.PlanTopologyResponse, error) {
+				return client.PlanTopology(ctx, &quoratev1.PlanTopologyRequest{ExpectedGeneration: &expect, Topology: topology, Force: draft.force})
+			}
+			err = outage.guard(cmd.Context(), plan, func() (err error) {
+				answer, err = client.PublishTopology(cmd.Context(), &quoratev1.PublishTopologyRequest{
+					RequestId: id, ExpectedGeneration: &expect, Topology: topology, Force: draft.force,
+				})
+				return err
 			})
+			return answer, err
 		})
 	}
 	return cmd
@@ -199,7 +195,6 @@ func parseRange(arguments []string) (from, to uint64, err error) {
 
 func newTopologyRollback(o *options) *cobra.Command {
 	draft := &draftFlags{}
-	confirm := &confirmation{}
 	cmd := &cobra.Command{
 		Use:   "rollback TO",
 		Short: "Publish the document of generation TO again, as a new generation",
@@ -208,19 +203,23 @@ func newTopologyRollback(o *options) *cobra.Command {
 		ValidArgsFunction: o.completeGenerations(1),
 	}
 	draft.addExpect(cmd)
-	confirm.add(cmd)
+	outage := addOutageFlags(cmd, o)
+	outage.confirm.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, arguments []string) error {
 		to, err := strconv.ParseUint(arguments[0], 10, 64)
 		if err != nil || to == 0 {
 			return fmt.Errorf("TO: must be the number of a generation, got %q", arguments[0])
 		}
-		if err := confirm.ask(o, fmt.Sprintf("publish the topology of generation %d again", to)); err != nil {
+		if err := outage.alsoAsk(fmt.Sprintf("publish the topology of generation %d again", to)); err != nil {
 			return err
 		}
-		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (published, error) {
-			return client.RollbackTopology(cmd.Context(), &quoratev1.RollbackTopologyRequest{
-				RequestId: id, ExpectedGeneration: &expect, To: to,
+		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (answer published, err error) {
+			plan := planOf(client, &quoratev1.PlanChangeRequest{ExpectedGeneration: &expect, Change: &quoratev1.PlanChangeRequest_RollbackTo{RollbackTo: to}})
+			err = outage.guard(cmd.Context(), plan, func() (err error) {
+				answer, err = client.RollbackTopology(cmd.Context(), &quoratev1.RollbackTopologyRequest{RequestId: id, ExpectedGeneration: &expect, To: to})
+				return err
 			})
+			return answer, err
 		})
 	}
 	return cmd

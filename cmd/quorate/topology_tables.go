@@ -57,6 +57,22 @@ func printChanges(p *printer, changes []*quoratev1.TopologyChange) {
 	p.table([]string{"PATH", "BEFORE", "AFTER"}, rows)
 }
 
+// printPlan shows what a publish would bring, with outages first.
+func printPlan(p *printer, plan *quoratev1.PlanTopologyResponse) {
+	printOutages(p, plan.GetOutages())
+	p.line("would become generation %d, digest %s", plan.GetNextGeneration(), short(plan.GetDigest()))
+	printChanges(p, plan.GetChanges())
+	rows := make([][]cell, 0, len(plan.GetLevels()))
+	for _, level := range plan.GetLevels() {
+		rows = append(rows, text(level.GetSet(), level.GetServer(), level.GetRole(), level.GetLevel()))
+	}
+	p.table([]string{"SET", "SERVER", "ROLE", "LEVEL ONCE HEALTHY"}, rows)
+	for _, rollout := range plan.GetRollouts() {
+		p.line("")
+		printPlannedRollout(p, rollout)
+	}
+}
+
 // printPlannedRollout shows the moments of a roll-out: what each server would advertise, and on which server clients of each kind would be.
 func printPlannedRollout(p *printer, rollout *quoratev1.PlannedRollout) {
 	p.line("set %s: %s", rollout.GetSet(), describePolicies(rollout.GetPolicies()))
@@ -71,7 +87,11 @@ func printPlannedRollout(p *printer, rollout *quoratev1.PlannedRollout) {
 			if i == 0 {
 				headings = append(headings, level.GetServer())
 			}
-			row = append(row, cell{text: fmt.Sprintf("%d %s", level.GetLevel(), level.GetRole())})
+			c := cell{text: fmt.Sprintf("%d %s", level.GetLevel(), level.GetRole())}
+			if level.GetSilent() {
+				c = cell{text: "no answer, " + level.GetRole(), colour: bad}
+			}
+			row = append(row, c)
 		}
 		for _, client := range step.GetClients() {
 			if i == 0 {

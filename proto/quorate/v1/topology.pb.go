@@ -823,7 +823,9 @@ type PlanTopologyResponse struct {
 	// What each server would advertise once healthy.
 	Levels []*PlannedLevel `protobuf:"bytes,5,rep,name=levels,proto3" json:"levels,omitempty"`
 	// What happens in each set, in order, when the draft is published now.
-	Rollouts      []*PlannedRollout `protobuf:"bytes,6,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	Rollouts []*PlannedRollout `protobuf:"bytes,6,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	// The sets that it leaves without a Healthy server, as the servers are now. To be shown first; a publish is not refused for them.
+	Outages       []*Outage `protobuf:"bytes,7,rep,name=outages,proto3" json:"outages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -900,6 +902,317 @@ func (x *PlanTopologyResponse) GetRollouts() []*PlannedRollout {
 	return nil
 }
 
+func (x *PlanTopologyResponse) GetOutages() []*Outage {
+	if x != nil {
+		return x.Outages
+	}
+	return nil
+}
+
+// Outage says that a change leaves the clients of a set without a Healthy server.
+type Outage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Set   string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
+	// For people: "m2 does not answer: clients will have no Healthy server".
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// For people: what clients are left with.
+	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	// A server that is a Backup now and would be Healthy as the Primary; empty if there is none.
+	SwapTo        string `protobuf:"bytes,4,opt,name=swap_to,json=swapTo,proto3" json:"swap_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outage) Reset() {
+	*x = Outage{}
+	mi := &file_quorate_v1_topology_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outage) ProtoMessage() {}
+
+func (x *Outage) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_topology_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outage.ProtoReflect.Descriptor instead.
+func (*Outage) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Outage) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *Outage) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Outage) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *Outage) GetSwapTo() string {
+	if x != nil {
+		return x.SwapTo
+	}
+	return ""
+}
+
+type PlanChangeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Read  *ReadOptions           `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
+	// If set, the plan fails unless it is the current one.
+	ExpectedGeneration *uint64 `protobuf:"varint,2,opt,name=expected_generation,json=expectedGeneration,proto3,oneof" json:"expected_generation,omitempty"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*PlanChangeRequest_Swap_
+	//	*PlanChangeRequest_RollbackTo
+	//	*PlanChangeRequest_RollbackSet
+	//	*PlanChangeRequest_MaintenanceOf
+	Change        isPlanChangeRequest_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanChangeRequest) Reset() {
+	*x = PlanChangeRequest{}
+	mi := &file_quorate_v1_topology_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanChangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanChangeRequest) ProtoMessage() {}
+
+func (x *PlanChangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_topology_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanChangeRequest.ProtoReflect.Descriptor instead.
+func (*PlanChangeRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *PlanChangeRequest) GetRead() *ReadOptions {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+func (x *PlanChangeRequest) GetExpectedGeneration() uint64 {
+	if x != nil && x.ExpectedGeneration != nil {
+		return *x.ExpectedGeneration
+	}
+	return 0
+}
+
+func (x *PlanChangeRequest) GetChange() isPlanChangeRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *PlanChangeRequest) GetSwap() *PlanChangeRequest_Swap {
+	if x != nil {
+		if x, ok := x.Change.(*PlanChangeRequest_Swap_); ok {
+			return x.Swap
+		}
+	}
+	return nil
+}
+
+func (x *PlanChangeRequest) GetRollbackTo() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*PlanChangeRequest_RollbackTo); ok {
+			return x.RollbackTo
+		}
+	}
+	return 0
+}
+
+func (x *PlanChangeRequest) GetRollbackSet() string {
+	if x != nil {
+		if x, ok := x.Change.(*PlanChangeRequest_RollbackSet); ok {
+			return x.RollbackSet
+		}
+	}
+	return ""
+}
+
+func (x *PlanChangeRequest) GetMaintenanceOf() string {
+	if x != nil {
+		if x, ok := x.Change.(*PlanChangeRequest_MaintenanceOf); ok {
+			return x.MaintenanceOf
+		}
+	}
+	return ""
+}
+
+type isPlanChangeRequest_Change interface {
+	isPlanChangeRequest_Change()
+}
+
+type PlanChangeRequest_Swap_ struct {
+	// It is made by publishing the draft of the answer.
+	Swap *PlanChangeRequest_Swap `protobuf:"bytes,3,opt,name=swap,proto3,oneof"`
+}
+
+type PlanChangeRequest_RollbackTo struct {
+	// RollbackTopology to this generation.
+	RollbackTo uint64 `protobuf:"varint,4,opt,name=rollback_to,json=rollbackTo,proto3,oneof"`
+}
+
+type PlanChangeRequest_RollbackSet struct {
+	// RollbackApply of this set.
+	RollbackSet string `protobuf:"bytes,5,opt,name=rollback_set,json=rollbackSet,proto3,oneof"`
+}
+
+type PlanChangeRequest_MaintenanceOf struct {
+	// SetMaintenance, active, of this server.
+	MaintenanceOf string `protobuf:"bytes,6,opt,name=maintenance_of,json=maintenanceOf,proto3,oneof"`
+}
+
+func (*PlanChangeRequest_Swap_) isPlanChangeRequest_Change() {}
+
+func (*PlanChangeRequest_RollbackTo) isPlanChangeRequest_Change() {}
+
+func (*PlanChangeRequest_RollbackSet) isPlanChangeRequest_Change() {}
+
+func (*PlanChangeRequest_MaintenanceOf) isPlanChangeRequest_Change() {}
+
+type PlanChangeResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Of maintenance it has only outages, and one roll-out whose one step is the levels afterwards.
+	Plan *PlanTopologyResponse `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	// What would be published; absent for maintenance.
+	Draft *Topology `protobuf:"bytes,3,opt,name=draft,proto3" json:"draft,omitempty"`
+	// Of a swap: the Primary now, empty if there is none, and afterwards.
+	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
+	To   string `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
+	// Of a swap: the Backups, the fittest first.
+	Backups []string `protobuf:"bytes,6,rep,name=backups,proto3" json:"backups,omitempty"`
+	// Of a rollback: the generation that is gone back to.
+	RollbackTo    uint64 `protobuf:"varint,7,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanChangeResponse) Reset() {
+	*x = PlanChangeResponse{}
+	mi := &file_quorate_v1_topology_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanChangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanChangeResponse) ProtoMessage() {}
+
+func (x *PlanChangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_topology_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanChangeResponse.ProtoReflect.Descriptor instead.
+func (*PlanChangeResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PlanChangeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *PlanChangeResponse) GetPlan() *PlanTopologyResponse {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *PlanChangeResponse) GetDraft() *Topology {
+	if x != nil {
+		return x.Draft
+	}
+	return nil
+}
+
+func (x *PlanChangeResponse) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *PlanChangeResponse) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *PlanChangeResponse) GetBackups() []string {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *PlanChangeResponse) GetRollbackTo() uint64 {
+	if x != nil {
+		return x.RollbackTo
+	}
+	return 0
+}
+
 // PlannedRollout is how a draft would be put into effect in one set.
 type PlannedRollout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -908,14 +1221,16 @@ type PlannedRollout struct {
 	Policies *RedundancyPolicies `protobuf:"bytes,2,opt,name=policies,proto3" json:"policies,omitempty"`
 	Steps    []*PlannedStep      `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	// What clients may not expect of the set as it is drafted, in words for people.
-	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	// Whether the change concerns this set. The steps of another set are what happens there anyway.
+	Concerned     bool `protobuf:"varint,5,opt,name=concerned,proto3" json:"concerned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlannedRollout) Reset() {
 	*x = PlannedRollout{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[11]
+	mi := &file_quorate_v1_topology_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1242,7 @@ func (x *PlannedRollout) String() string {
 func (*PlannedRollout) ProtoMessage() {}
 
 func (x *PlannedRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[11]
+	mi := &file_quorate_v1_topology_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1255,7 @@ func (x *PlannedRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRollout.ProtoReflect.Descriptor instead.
 func (*PlannedRollout) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PlannedRollout) GetSet() string {
@@ -971,10 +1286,17 @@ func (x *PlannedRollout) GetNotes() []string {
 	return nil
 }
 
+func (x *PlannedRollout) GetConcerned() bool {
+	if x != nil {
+		return x.Concerned
+	}
+	return false
+}
+
 // PlannedStep is a moment of a roll-out.
 type PlannedStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What happens: publish, apply m2, hand over from m1 to m2, done.
+	// What happens: publish, apply m2, hand over from m1 to m2, wait for m2, done.
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	// What each server of the set advertises while it lasts.
 	Levels []*PlannedLevel `protobuf:"bytes,2,rep,name=levels,proto3" json:"levels,omitempty"`
@@ -986,7 +1308,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[12]
+	mi := &file_quorate_v1_topology_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1320,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[12]
+	mi := &file_quorate_v1_topology_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1333,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PlannedStep) GetAction() string {
@@ -1050,7 +1372,7 @@ type PlannedClient struct {
 
 func (x *PlannedClient) Reset() {
 	*x = PlannedClient{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[13]
+	mi := &file_quorate_v1_topology_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1384,7 @@ func (x *PlannedClient) String() string {
 func (*PlannedClient) ProtoMessage() {}
 
 func (x *PlannedClient) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[13]
+	mi := &file_quorate_v1_topology_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1397,7 @@ func (x *PlannedClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedClient.ProtoReflect.Descriptor instead.
 func (*PlannedClient) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PlannedClient) GetKind() string {
@@ -1099,20 +1421,24 @@ func (x *PlannedClient) GetMoved() bool {
 	return false
 }
 
-// PlannedLevel is the level that a healthy server would have under a draft.
+// PlannedLevel is the level that a server would have under a draft.
 type PlannedLevel struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Set           string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
-	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
-	Role          string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
-	Level         uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Set    string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
+	Server string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	Role   string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	Level  uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
+	// The name of the level; empty where the server is silent.
+	Band string `protobuf:"bytes,5,opt,name=band,proto3" json:"band,omitempty"`
+	// The server does not answer now, and is taken to stay so. Its level is 0.
+	Silent        bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlannedLevel) Reset() {
 	*x = PlannedLevel{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[14]
+	mi := &file_quorate_v1_topology_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1124,7 +1450,7 @@ func (x *PlannedLevel) String() string {
 func (*PlannedLevel) ProtoMessage() {}
 
 func (x *PlannedLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[14]
+	mi := &file_quorate_v1_topology_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1137,7 +1463,7 @@ func (x *PlannedLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedLevel.ProtoReflect.Descriptor instead.
 func (*PlannedLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlannedLevel) GetSet() string {
@@ -1168,6 +1494,20 @@ func (x *PlannedLevel) GetLevel() uint32 {
 	return 0
 }
 
+func (x *PlannedLevel) GetBand() string {
+	if x != nil {
+		return x.Band
+	}
+	return ""
+}
+
+func (x *PlannedLevel) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
 type PublishTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client-made, of printable ASCII so that it is one line in every list and log; repeating it returns the first answer.
@@ -1183,7 +1523,7 @@ type PublishTopologyRequest struct {
 
 func (x *PublishTopologyRequest) Reset() {
 	*x = PublishTopologyRequest{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[15]
+	mi := &file_quorate_v1_topology_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1535,7 @@ func (x *PublishTopologyRequest) String() string {
 func (*PublishTopologyRequest) ProtoMessage() {}
 
 func (x *PublishTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[15]
+	mi := &file_quorate_v1_topology_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1548,7 @@ func (x *PublishTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishTopologyRequest.ProtoReflect.Descriptor instead.
 func (*PublishTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PublishTopologyRequest) GetRequestId() string {
@@ -1249,7 +1589,7 @@ type PublishTopologyResponse struct {
 
 func (x *PublishTopologyResponse) Reset() {
 	*x = PublishTopologyResponse{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[16]
+	mi := &file_quorate_v1_topology_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1601,7 @@ func (x *PublishTopologyResponse) String() string {
 func (*PublishTopologyResponse) ProtoMessage() {}
 
 func (x *PublishTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[16]
+	mi := &file_quorate_v1_topology_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1614,7 @@ func (x *PublishTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishTopologyResponse.ProtoReflect.Descriptor instead.
 func (*PublishTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PublishTopologyResponse) GetHeader() *ResponseHeader {
@@ -1304,7 +1644,7 @@ type ListGenerationsRequest struct {
 
 func (x *ListGenerationsRequest) Reset() {
 	*x = ListGenerationsRequest{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[17]
+	mi := &file_quorate_v1_topology_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1656,7 @@ func (x *ListGenerationsRequest) String() string {
 func (*ListGenerationsRequest) ProtoMessage() {}
 
 func (x *ListGenerationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[17]
+	mi := &file_quorate_v1_topology_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1669,7 @@ func (x *ListGenerationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGenerationsRequest.ProtoReflect.Descriptor instead.
 func (*ListGenerationsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListGenerationsRequest) GetRead() *ReadOptions {
@@ -1363,7 +1703,7 @@ type ListGenerationsResponse struct {
 
 func (x *ListGenerationsResponse) Reset() {
 	*x = ListGenerationsResponse{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[18]
+	mi := &file_quorate_v1_topology_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1715,7 @@ func (x *ListGenerationsResponse) String() string {
 func (*ListGenerationsResponse) ProtoMessage() {}
 
 func (x *ListGenerationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[18]
+	mi := &file_quorate_v1_topology_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1728,7 @@ func (x *ListGenerationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGenerationsResponse.ProtoReflect.Descriptor instead.
 func (*ListGenerationsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListGenerationsResponse) GetHeader() *ResponseHeader {
@@ -1417,7 +1757,7 @@ type DiffTopologyRequest struct {
 
 func (x *DiffTopologyRequest) Reset() {
 	*x = DiffTopologyRequest{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[19]
+	mi := &file_quorate_v1_topology_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1429,7 +1769,7 @@ func (x *DiffTopologyRequest) String() string {
 func (*DiffTopologyRequest) ProtoMessage() {}
 
 func (x *DiffTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[19]
+	mi := &file_quorate_v1_topology_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1442,7 +1782,7 @@ func (x *DiffTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTopologyRequest.ProtoReflect.Descriptor instead.
 func (*DiffTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiffTopologyRequest) GetRead() *ReadOptions {
@@ -1478,7 +1818,7 @@ type DiffTopologyResponse struct {
 
 func (x *DiffTopologyResponse) Reset() {
 	*x = DiffTopologyResponse{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[20]
+	mi := &file_quorate_v1_topology_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1830,7 @@ func (x *DiffTopologyResponse) String() string {
 func (*DiffTopologyResponse) ProtoMessage() {}
 
 func (x *DiffTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[20]
+	mi := &file_quorate_v1_topology_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1843,7 @@ func (x *DiffTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTopologyResponse.ProtoReflect.Descriptor instead.
 func (*DiffTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiffTopologyResponse) GetHeader() *ResponseHeader {
@@ -1546,7 +1886,7 @@ type RollbackTopologyRequest struct {
 
 func (x *RollbackTopologyRequest) Reset() {
 	*x = RollbackTopologyRequest{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[21]
+	mi := &file_quorate_v1_topology_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1898,7 @@ func (x *RollbackTopologyRequest) String() string {
 func (*RollbackTopologyRequest) ProtoMessage() {}
 
 func (x *RollbackTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[21]
+	mi := &file_quorate_v1_topology_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1911,7 @@ func (x *RollbackTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTopologyRequest.ProtoReflect.Descriptor instead.
 func (*RollbackTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RollbackTopologyRequest) GetRequestId() string {
@@ -1605,7 +1945,7 @@ type RollbackTopologyResponse struct {
 
 func (x *RollbackTopologyResponse) Reset() {
 	*x = RollbackTopologyResponse{}
-	mi := &file_quorate_v1_topology_proto_msgTypes[22]
+	mi := &file_quorate_v1_topology_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1957,7 @@ func (x *RollbackTopologyResponse) String() string {
 func (*RollbackTopologyResponse) ProtoMessage() {}
 
 func (x *RollbackTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_topology_proto_msgTypes[22]
+	mi := &file_quorate_v1_topology_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1970,7 @@ func (x *RollbackTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTopologyResponse.ProtoReflect.Descriptor instead.
 func (*RollbackTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RollbackTopologyResponse) GetHeader() *ResponseHeader {
@@ -1645,6 +1985,60 @@ func (x *RollbackTopologyResponse) GetGeneration() *Generation {
 		return x.Generation
 	}
 	return nil
+}
+
+// Swap gives the Primary's role to a Backup.
+type PlanChangeRequest_Swap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Set   string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
+	// Empty means the fittest.
+	To            string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanChangeRequest_Swap) Reset() {
+	*x = PlanChangeRequest_Swap{}
+	mi := &file_quorate_v1_topology_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanChangeRequest_Swap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanChangeRequest_Swap) ProtoMessage() {}
+
+func (x *PlanChangeRequest_Swap) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_topology_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanChangeRequest_Swap.ProtoReflect.Descriptor instead.
+func (*PlanChangeRequest_Swap) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_topology_proto_rawDescGZIP(), []int{12, 0}
+}
+
+func (x *PlanChangeRequest_Swap) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *PlanChangeRequest_Swap) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
 }
 
 var File_quorate_v1_topology_proto protoreflect.FileDescriptor
@@ -1723,19 +2117,48 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\btopology\x18\x01 \x01(\v2\x14.quorate.v1.TopologyB\x06\xbaH\x03\xc8\x01\x01R\btopology\x124\n" +
 	"\x13expected_generation\x18\x02 \x01(\x04H\x00R\x12expectedGeneration\x88\x01\x01\x12\x14\n" +
 	"\x05force\x18\x03 \x01(\bR\x05forceB\x16\n" +
-	"\x14_expected_generation\"\xab\x02\n" +
+	"\x14_expected_generation\"\xd9\x02\n" +
 	"\x14PlanTopologyResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12'\n" +
 	"\x0fnext_generation\x18\x02 \x01(\x04R\x0enextGeneration\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x124\n" +
 	"\achanges\x18\x04 \x03(\v2\x1a.quorate.v1.TopologyChangeR\achanges\x120\n" +
 	"\x06levels\x18\x05 \x03(\v2\x18.quorate.v1.PlannedLevelR\x06levels\x126\n" +
-	"\brollouts\x18\x06 \x03(\v2\x1a.quorate.v1.PlannedRolloutR\brollouts\"\xa3\x01\n" +
+	"\brollouts\x18\x06 \x03(\v2\x1a.quorate.v1.PlannedRolloutR\brollouts\x12,\n" +
+	"\aoutages\x18\a \x03(\v2\x12.quorate.v1.OutageR\aoutages\"_\n" +
+	"\x06Outage\x12\x10\n" +
+	"\x03set\x18\x01 \x01(\tR\x03set\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x17\n" +
+	"\aswap_to\x18\x04 \x01(\tR\x06swapTo\"\x9c\x03\n" +
+	"\x11PlanChangeRequest\x12+\n" +
+	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x124\n" +
+	"\x13expected_generation\x18\x02 \x01(\x04H\x01R\x12expectedGeneration\x88\x01\x01\x128\n" +
+	"\x04swap\x18\x03 \x01(\v2\".quorate.v1.PlanChangeRequest.SwapH\x00R\x04swap\x12*\n" +
+	"\vrollback_to\x18\x04 \x01(\x04B\a\xbaH\x042\x02(\x01H\x00R\n" +
+	"rollbackTo\x12,\n" +
+	"\frollback_set\x18\x05 \x01(\tB\a\xbaH\x04r\x02\x18@H\x00R\vrollbackSet\x120\n" +
+	"\x0emaintenance_of\x18\x06 \x01(\tB\a\xbaH\x04r\x02\x18@H\x00R\rmaintenanceOf\x1a<\n" +
+	"\x04Swap\x12\x1b\n" +
+	"\x03set\x18\x01 \x01(\tB\t\xbaH\x06r\x04\x10\x01\x18@R\x03set\x12\x17\n" +
+	"\x02to\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\x02toB\b\n" +
+	"\x06changeB\x16\n" +
+	"\x14_expected_generation\"\x89\x02\n" +
+	"\x12PlanChangeResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x124\n" +
+	"\x04plan\x18\x02 \x01(\v2 .quorate.v1.PlanTopologyResponseR\x04plan\x12*\n" +
+	"\x05draft\x18\x03 \x01(\v2\x14.quorate.v1.TopologyR\x05draft\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x05 \x01(\tR\x02to\x12\x18\n" +
+	"\abackups\x18\x06 \x03(\tR\abackups\x12\x1f\n" +
+	"\vrollback_to\x18\a \x01(\x04R\n" +
+	"rollbackTo\"\xc1\x01\n" +
 	"\x0ePlannedRollout\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12:\n" +
 	"\bpolicies\x18\x02 \x01(\v2\x1e.quorate.v1.RedundancyPoliciesR\bpolicies\x12-\n" +
 	"\x05steps\x18\x03 \x03(\v2\x17.quorate.v1.PlannedStepR\x05steps\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes\"\x8c\x01\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\x12\x1c\n" +
+	"\tconcerned\x18\x05 \x01(\bR\tconcerned\"\x8c\x01\n" +
 	"\vPlannedStep\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x120\n" +
 	"\x06levels\x18\x02 \x03(\v2\x18.quorate.v1.PlannedLevelR\x06levels\x123\n" +
@@ -1743,12 +2166,14 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\rPlannedClient\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x14\n" +
-	"\x05moved\x18\x03 \x01(\bR\x05moved\"b\n" +
+	"\x05moved\x18\x03 \x01(\bR\x05moved\"\x8e\x01\n" +
 	"\fPlannedLevel\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x14\n" +
-	"\x05level\x18\x04 \x01(\rR\x05level\"\xf3\x01\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\x12\x12\n" +
+	"\x04band\x18\x05 \x01(\tR\x04band\x12\x16\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\"\xf3\x01\n" +
 	"\x16PublishTopologyRequest\x123\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\x10\x01\x18\x80\x012\b^[ -~]*$R\trequestId\x12<\n" +
@@ -1787,10 +2212,12 @@ const file_quorate_v1_topology_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x126\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\v2\x16.quorate.v1.GenerationR\n" +
-	"generation2\xd2\x04\n" +
+	"generation2\xa7\x05\n" +
 	"\x0fTopologyService\x12V\n" +
 	"\vGetTopology\x12\x1e.quorate.v1.GetTopologyRequest\x1a\x1f.quorate.v1.GetTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12Y\n" +
-	"\fPlanTopology\x12\x1f.quorate.v1.PlanTopologyRequest\x1a .quorate.v1.PlanTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12d\n" +
+	"\fPlanTopology\x12\x1f.quorate.v1.PlanTopologyRequest\x1a .quorate.v1.PlanTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12S\n" +
+	"\n" +
+	"PlanChange\x12\x1d.quorate.v1.PlanChangeRequest\x1a\x1e.quorate.v1.PlanChangeResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12d\n" +
 	"\x0fPublishTopology\x12\".quorate.v1.PublishTopologyRequest\x1a#.quorate.v1.PublishTopologyResponse\"\b\x8a\xb5\x18\x04\b\x02\x10\x01\x12b\n" +
 	"\x0fListGenerations\x12\".quorate.v1.ListGenerationsRequest\x1a#.quorate.v1.ListGenerationsResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12Y\n" +
 	"\fDiffTopology\x12\x1f.quorate.v1.DiffTopologyRequest\x1a .quorate.v1.DiffTopologyResponse\"\x06\x8a\xb5\x18\x02\b\x01\x12g\n" +
@@ -1808,7 +2235,7 @@ func file_quorate_v1_topology_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_topology_proto_rawDescData
 }
 
-var file_quorate_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_quorate_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_quorate_v1_topology_proto_goTypes = []any{
 	(*Topology)(nil),                 // 0: quorate.v1.Topology
 	(*RedundantSet)(nil),             // 1: quorate.v1.RedundantSet
@@ -1821,83 +2248,95 @@ var file_quorate_v1_topology_proto_goTypes = []any{
 	(*GetTopologyResponse)(nil),      // 8: quorate.v1.GetTopologyResponse
 	(*PlanTopologyRequest)(nil),      // 9: quorate.v1.PlanTopologyRequest
 	(*PlanTopologyResponse)(nil),     // 10: quorate.v1.PlanTopologyResponse
-	(*PlannedRollout)(nil),           // 11: quorate.v1.PlannedRollout
-	(*PlannedStep)(nil),              // 12: quorate.v1.PlannedStep
-	(*PlannedClient)(nil),            // 13: quorate.v1.PlannedClient
-	(*PlannedLevel)(nil),             // 14: quorate.v1.PlannedLevel
-	(*PublishTopologyRequest)(nil),   // 15: quorate.v1.PublishTopologyRequest
-	(*PublishTopologyResponse)(nil),  // 16: quorate.v1.PublishTopologyResponse
-	(*ListGenerationsRequest)(nil),   // 17: quorate.v1.ListGenerationsRequest
-	(*ListGenerationsResponse)(nil),  // 18: quorate.v1.ListGenerationsResponse
-	(*DiffTopologyRequest)(nil),      // 19: quorate.v1.DiffTopologyRequest
-	(*DiffTopologyResponse)(nil),     // 20: quorate.v1.DiffTopologyResponse
-	(*RollbackTopologyRequest)(nil),  // 21: quorate.v1.RollbackTopologyRequest
-	(*RollbackTopologyResponse)(nil), // 22: quorate.v1.RollbackTopologyResponse
-	(*Origin)(nil),                   // 23: quorate.v1.Origin
-	(*Subtree)(nil),                  // 24: quorate.v1.Subtree
-	(*Source)(nil),                   // 25: quorate.v1.Source
-	(*SetAddress)(nil),               // 26: quorate.v1.SetAddress
-	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
-	(*Actor)(nil),                    // 28: quorate.v1.Actor
-	(*timestamppb.Timestamp)(nil),    // 29: google.protobuf.Timestamp
-	(*ReadOptions)(nil),              // 30: quorate.v1.ReadOptions
-	(*ResponseHeader)(nil),           // 31: quorate.v1.ResponseHeader
+	(*Outage)(nil),                   // 11: quorate.v1.Outage
+	(*PlanChangeRequest)(nil),        // 12: quorate.v1.PlanChangeRequest
+	(*PlanChangeResponse)(nil),       // 13: quorate.v1.PlanChangeResponse
+	(*PlannedRollout)(nil),           // 14: quorate.v1.PlannedRollout
+	(*PlannedStep)(nil),              // 15: quorate.v1.PlannedStep
+	(*PlannedClient)(nil),            // 16: quorate.v1.PlannedClient
+	(*PlannedLevel)(nil),             // 17: quorate.v1.PlannedLevel
+	(*PublishTopologyRequest)(nil),   // 18: quorate.v1.PublishTopologyRequest
+	(*PublishTopologyResponse)(nil),  // 19: quorate.v1.PublishTopologyResponse
+	(*ListGenerationsRequest)(nil),   // 20: quorate.v1.ListGenerationsRequest
+	(*ListGenerationsResponse)(nil),  // 21: quorate.v1.ListGenerationsResponse
+	(*DiffTopologyRequest)(nil),      // 22: quorate.v1.DiffTopologyRequest
+	(*DiffTopologyResponse)(nil),     // 23: quorate.v1.DiffTopologyResponse
+	(*RollbackTopologyRequest)(nil),  // 24: quorate.v1.RollbackTopologyRequest
+	(*RollbackTopologyResponse)(nil), // 25: quorate.v1.RollbackTopologyResponse
+	(*PlanChangeRequest_Swap)(nil),   // 26: quorate.v1.PlanChangeRequest.Swap
+	(*Origin)(nil),                   // 27: quorate.v1.Origin
+	(*Subtree)(nil),                  // 28: quorate.v1.Subtree
+	(*Source)(nil),                   // 29: quorate.v1.Source
+	(*SetAddress)(nil),               // 30: quorate.v1.SetAddress
+	(*durationpb.Duration)(nil),      // 31: google.protobuf.Duration
+	(*Actor)(nil),                    // 32: quorate.v1.Actor
+	(*timestamppb.Timestamp)(nil),    // 33: google.protobuf.Timestamp
+	(*ReadOptions)(nil),              // 34: quorate.v1.ReadOptions
+	(*ResponseHeader)(nil),           // 35: quorate.v1.ResponseHeader
 }
 var file_quorate_v1_topology_proto_depIdxs = []int32{
 	1,  // 0: quorate.v1.Topology.sets:type_name -> quorate.v1.RedundantSet
-	23, // 1: quorate.v1.Topology.origins:type_name -> quorate.v1.Origin
-	24, // 2: quorate.v1.Topology.subtrees:type_name -> quorate.v1.Subtree
+	27, // 1: quorate.v1.Topology.origins:type_name -> quorate.v1.Origin
+	28, // 2: quorate.v1.Topology.subtrees:type_name -> quorate.v1.Subtree
 	2,  // 3: quorate.v1.RedundantSet.policies:type_name -> quorate.v1.RedundancyPolicies
 	4,  // 4: quorate.v1.RedundantSet.servers:type_name -> quorate.v1.RedundantServer
-	25, // 5: quorate.v1.RedundantSet.sources:type_name -> quorate.v1.Source
-	26, // 6: quorate.v1.RedundantSet.address:type_name -> quorate.v1.SetAddress
-	27, // 7: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
+	29, // 5: quorate.v1.RedundantSet.sources:type_name -> quorate.v1.Source
+	30, // 6: quorate.v1.RedundantSet.address:type_name -> quorate.v1.SetAddress
+	31, // 7: quorate.v1.RedundancyPolicies.failover_after:type_name -> google.protobuf.Duration
 	3,  // 8: quorate.v1.RedundancyPolicies.levels:type_name -> quorate.v1.BandLevel
-	27, // 9: quorate.v1.RedundancyPolicies.lease_time:type_name -> google.protobuf.Duration
+	31, // 9: quorate.v1.RedundancyPolicies.lease_time:type_name -> google.protobuf.Duration
 	0,  // 10: quorate.v1.Generation.topology:type_name -> quorate.v1.Topology
-	28, // 11: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
-	29, // 12: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
-	27, // 13: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
-	30, // 14: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	31, // 15: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	32, // 11: quorate.v1.Generation.actor:type_name -> quorate.v1.Actor
+	33, // 12: quorate.v1.Generation.published_at:type_name -> google.protobuf.Timestamp
+	31, // 13: quorate.v1.Generation.cluster_time:type_name -> google.protobuf.Duration
+	34, // 14: quorate.v1.GetTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	35, // 15: quorate.v1.GetTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
 	5,  // 16: quorate.v1.GetTopologyResponse.generation:type_name -> quorate.v1.Generation
 	0,  // 17: quorate.v1.PlanTopologyRequest.topology:type_name -> quorate.v1.Topology
-	31, // 18: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	35, // 18: quorate.v1.PlanTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
 	6,  // 19: quorate.v1.PlanTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	14, // 20: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
-	11, // 21: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
-	2,  // 22: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
-	12, // 23: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
-	14, // 24: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
-	13, // 25: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
-	0,  // 26: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
-	31, // 27: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 28: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
-	30, // 29: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
-	31, // 30: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 31: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
-	30, // 32: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
-	31, // 33: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	6,  // 34: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
-	31, // 35: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
-	5,  // 36: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
-	7,  // 37: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
-	9,  // 38: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
-	15, // 39: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
-	17, // 40: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
-	19, // 41: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
-	21, // 42: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
-	8,  // 43: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
-	10, // 44: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
-	16, // 45: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
-	18, // 46: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
-	20, // 47: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
-	22, // 48: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
-	43, // [43:49] is the sub-list for method output_type
-	37, // [37:43] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	17, // 20: quorate.v1.PlanTopologyResponse.levels:type_name -> quorate.v1.PlannedLevel
+	14, // 21: quorate.v1.PlanTopologyResponse.rollouts:type_name -> quorate.v1.PlannedRollout
+	11, // 22: quorate.v1.PlanTopologyResponse.outages:type_name -> quorate.v1.Outage
+	34, // 23: quorate.v1.PlanChangeRequest.read:type_name -> quorate.v1.ReadOptions
+	26, // 24: quorate.v1.PlanChangeRequest.swap:type_name -> quorate.v1.PlanChangeRequest.Swap
+	35, // 25: quorate.v1.PlanChangeResponse.header:type_name -> quorate.v1.ResponseHeader
+	10, // 26: quorate.v1.PlanChangeResponse.plan:type_name -> quorate.v1.PlanTopologyResponse
+	0,  // 27: quorate.v1.PlanChangeResponse.draft:type_name -> quorate.v1.Topology
+	2,  // 28: quorate.v1.PlannedRollout.policies:type_name -> quorate.v1.RedundancyPolicies
+	15, // 29: quorate.v1.PlannedRollout.steps:type_name -> quorate.v1.PlannedStep
+	17, // 30: quorate.v1.PlannedStep.levels:type_name -> quorate.v1.PlannedLevel
+	16, // 31: quorate.v1.PlannedStep.clients:type_name -> quorate.v1.PlannedClient
+	0,  // 32: quorate.v1.PublishTopologyRequest.topology:type_name -> quorate.v1.Topology
+	35, // 33: quorate.v1.PublishTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 34: quorate.v1.PublishTopologyResponse.generation:type_name -> quorate.v1.Generation
+	34, // 35: quorate.v1.ListGenerationsRequest.read:type_name -> quorate.v1.ReadOptions
+	35, // 36: quorate.v1.ListGenerationsResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 37: quorate.v1.ListGenerationsResponse.generations:type_name -> quorate.v1.Generation
+	34, // 38: quorate.v1.DiffTopologyRequest.read:type_name -> quorate.v1.ReadOptions
+	35, // 39: quorate.v1.DiffTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	6,  // 40: quorate.v1.DiffTopologyResponse.changes:type_name -> quorate.v1.TopologyChange
+	35, // 41: quorate.v1.RollbackTopologyResponse.header:type_name -> quorate.v1.ResponseHeader
+	5,  // 42: quorate.v1.RollbackTopologyResponse.generation:type_name -> quorate.v1.Generation
+	7,  // 43: quorate.v1.TopologyService.GetTopology:input_type -> quorate.v1.GetTopologyRequest
+	9,  // 44: quorate.v1.TopologyService.PlanTopology:input_type -> quorate.v1.PlanTopologyRequest
+	12, // 45: quorate.v1.TopologyService.PlanChange:input_type -> quorate.v1.PlanChangeRequest
+	18, // 46: quorate.v1.TopologyService.PublishTopology:input_type -> quorate.v1.PublishTopologyRequest
+	20, // 47: quorate.v1.TopologyService.ListGenerations:input_type -> quorate.v1.ListGenerationsRequest
+	22, // 48: quorate.v1.TopologyService.DiffTopology:input_type -> quorate.v1.DiffTopologyRequest
+	24, // 49: quorate.v1.TopologyService.RollbackTopology:input_type -> quorate.v1.RollbackTopologyRequest
+	8,  // 50: quorate.v1.TopologyService.GetTopology:output_type -> quorate.v1.GetTopologyResponse
+	10, // 51: quorate.v1.TopologyService.PlanTopology:output_type -> quorate.v1.PlanTopologyResponse
+	13, // 52: quorate.v1.TopologyService.PlanChange:output_type -> quorate.v1.PlanChangeResponse
+	19, // 53: quorate.v1.TopologyService.PublishTopology:output_type -> quorate.v1.PublishTopologyResponse
+	21, // 54: quorate.v1.TopologyService.ListGenerations:output_type -> quorate.v1.ListGenerationsResponse
+	23, // 55: quorate.v1.TopologyService.DiffTopology:output_type -> quorate.v1.DiffTopologyResponse
+	25, // 56: quorate.v1.TopologyService.RollbackTopology:output_type -> quorate.v1.RollbackTopologyResponse
+	50, // [50:57] is the sub-list for method output_type
+	43, // [43:50] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_topology_proto_init() }
@@ -1910,15 +2349,21 @@ func file_quorate_v1_topology_proto_init() {
 	file_quorate_v1_origin_settings_proto_init()
 	file_quorate_v1_source_settings_proto_init()
 	file_quorate_v1_topology_proto_msgTypes[9].OneofWrappers = []any{}
-	file_quorate_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
-	file_quorate_v1_topology_proto_msgTypes[21].OneofWrappers = []any{}
+	file_quorate_v1_topology_proto_msgTypes[12].OneofWrappers = []any{
+		(*PlanChangeRequest_Swap_)(nil),
+		(*PlanChangeRequest_RollbackTo)(nil),
+		(*PlanChangeRequest_RollbackSet)(nil),
+		(*PlanChangeRequest_MaintenanceOf)(nil),
+	}
+	file_quorate_v1_topology_proto_msgTypes[18].OneofWrappers = []any{}
+	file_quorate_v1_topology_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_topology_proto_rawDesc), len(file_quorate_v1_topology_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

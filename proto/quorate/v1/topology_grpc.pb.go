@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	TopologyService_GetTopology_FullMethodName      = "/quorate.v1.TopologyService/GetTopology"
 	TopologyService_PlanTopology_FullMethodName     = "/quorate.v1.TopologyService/PlanTopology"
+	TopologyService_PlanChange_FullMethodName       = "/quorate.v1.TopologyService/PlanChange"
 	TopologyService_PublishTopology_FullMethodName  = "/quorate.v1.TopologyService/PublishTopology"
 	TopologyService_ListGenerations_FullMethodName  = "/quorate.v1.TopologyService/ListGenerations"
 	TopologyService_DiffTopology_FullMethodName     = "/quorate.v1.TopologyService/DiffTopology"
@@ -38,6 +39,8 @@ type TopologyServiceClient interface {
 	GetTopology(ctx context.Context, in *GetTopologyRequest, opts ...grpc.CallOption) (*GetTopologyResponse, error)
 	// PlanTopology validates a draft and says what publishing it would change. It changes nothing.
 	PlanTopology(ctx context.Context, in *PlanTopologyRequest, opts ...grpc.CallOption) (*PlanTopologyResponse, error)
+	// PlanChange says the same of a change that is no document: a swap, a rollback, or maintenance. It changes nothing.
+	PlanChange(ctx context.Context, in *PlanChangeRequest, opts ...grpc.CallOption) (*PlanChangeResponse, error)
 	// PublishTopology makes a draft the next generation if expected_generation is still the current one.
 	PublishTopology(ctx context.Context, in *PublishTopologyRequest, opts ...grpc.CallOption) (*PublishTopologyResponse, error)
 	// ListGenerations returns the history, newest first.
@@ -70,6 +73,16 @@ func (c *topologyServiceClient) PlanTopology(ctx context.Context, in *PlanTopolo
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PlanTopologyResponse)
 	err := c.cc.Invoke(ctx, TopologyService_PlanTopology_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topologyServiceClient) PlanChange(ctx context.Context, in *PlanChangeRequest, opts ...grpc.CallOption) (*PlanChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanChangeResponse)
+	err := c.cc.Invoke(ctx, TopologyService_PlanChange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +140,8 @@ type TopologyServiceServer interface {
 	GetTopology(context.Context, *GetTopologyRequest) (*GetTopologyResponse, error)
 	// PlanTopology validates a draft and says what publishing it would change. It changes nothing.
 	PlanTopology(context.Context, *PlanTopologyRequest) (*PlanTopologyResponse, error)
+	// PlanChange says the same of a change that is no document: a swap, a rollback, or maintenance. It changes nothing.
+	PlanChange(context.Context, *PlanChangeRequest) (*PlanChangeResponse, error)
 	// PublishTopology makes a draft the next generation if expected_generation is still the current one.
 	PublishTopology(context.Context, *PublishTopologyRequest) (*PublishTopologyResponse, error)
 	// ListGenerations returns the history, newest first.
@@ -150,6 +165,9 @@ func (UnimplementedTopologyServiceServer) GetTopology(context.Context, *GetTopol
 }
 func (UnimplementedTopologyServiceServer) PlanTopology(context.Context, *PlanTopologyRequest) (*PlanTopologyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanTopology not implemented")
+}
+func (UnimplementedTopologyServiceServer) PlanChange(context.Context, *PlanChangeRequest) (*PlanChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanChange not implemented")
 }
 func (UnimplementedTopologyServiceServer) PublishTopology(context.Context, *PublishTopologyRequest) (*PublishTopologyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PublishTopology not implemented")
@@ -216,6 +234,24 @@ func _TopologyService_PlanTopology_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TopologyServiceServer).PlanTopology(ctx, req.(*PlanTopologyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TopologyService_PlanChange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanChangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopologyServiceServer).PlanChange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TopologyService_PlanChange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopologyServiceServer).PlanChange(ctx, req.(*PlanChangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -306,6 +342,10 @@ var TopologyService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PlanTopology",
 			Handler:    _TopologyService_PlanTopology_Handler,
+		},
+		{
+			MethodName: "PlanChange",
+			Handler:    _TopologyService_PlanChange_Handler,
 		},
 		{
 			MethodName: "PublishTopology",
