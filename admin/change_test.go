@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"quorate/pki"
 	quoratev1 "quorate/proto/quorate/v1"
@@ -20,6 +21,7 @@ import (
 const (
 	getTopology = quoratev1.TopologyService_GetTopology_FullMethodName
 	planMethod  = quoratev1.TopologyService_PlanTopology_FullMethodName
+	planChange  = quoratev1.TopologyService_PlanChange_FullMethodName
 	publish     = quoratev1.TopologyService_PublishTopology_FullMethodName
 	resume      = quoratev1.ApplyService_ResumeApply_FullMethodName
 	rollback    = quoratev1.ApplyService_RollbackApply_FullMethodName
@@ -37,11 +39,16 @@ func readyToChange(t *testing.T, who pki.Identity) *site {
 	s.answers[planMethod] = &quoratev1.PlanTopologyResponse{
 		Header: header, NextGeneration: 4, Digest: strings.Repeat("cd", 32),
 		Changes: []*quoratev1.TopologyChange{{Path: "sets[line-a].servers[m1].role", Before: "Primary", After: "Backup"}},
-		Rollouts: []*quoratev1.PlannedRollout{{Set: "line-a", Steps: []*quoratev1.PlannedStep{
+		Rollouts: []*quoratev1.PlannedRollout{{Set: "line-a", Concerned: true, Steps: []*quoratev1.PlannedStep{
 			{Action: "publish", Levels: levels, Clients: []*quoratev1.PlannedClient{{Kind: "standard", Server: "m2", Moved: true}}},
 			{Action: "apply m1", Levels: levels, Clients: []*quoratev1.PlannedClient{{Kind: "standard", Server: "m2"}}},
 			{Action: "done", Levels: levels, Clients: []*quoratev1.PlannedClient{{Kind: "standard", Server: "m2"}}},
 		}}},
+	}
+	draft := proto.CloneOf(s.overview.GetGeneration().GetTopology())
+	draft.Sets[0].Servers[0].Role, draft.Sets[0].Servers[1].Role = roleBackup, rolePrimary
+	s.answers[planChange] = &quoratev1.PlanChangeResponse{
+		Header: header, Plan: s.answers[planMethod].(*quoratev1.PlanTopologyResponse), Draft: draft, From: "m1", To: "m2", Backups: []string{"m2"}, RollbackTo: 2,
 	}
 	s.answers[publish] = &quoratev1.PublishTopologyResponse{Header: header, Generation: &quoratev1.Generation{Number: 4}}
 	s.answers[resume] = &quoratev1.ResumeApplyResponse{Header: header, Rollout: &quoratev1.Rollout{Set: "line-a", Generation: 3}}
@@ -71,7 +78,7 @@ var changesThere = append([]changeThere{
 		nil, "Generation 4 is published"},
 	{"/ui/redundancy/line-a/resume", resume, []string{"Resume the roll-out of generation 3", "exit status 1"}, nil, "The roll-out of generation 3 goes on"},
 	{"/ui/redundancy/line-a/rollback", rollback, []string{"Roll generation 3 back in line-a", "as it was in generation 2", "Publish generation 4"}, nil, "Generation 4 is published"},
-	{"/ui/redundancy/line-a/maintenance?server=m1&active=true", maintenance, []string{"Put m1 into maintenance", "No other server of the set is at 200 or more"},
+	{"/ui/redundancy/line-a/maintenance?server=m1&active=true", maintenance, []string{"Put m1 into maintenance", "The others will be at", "quorate maintenance on m1"},
 		url.Values{"reason": {"new disk"}, "minutes": {"30"}}, "m1 is in maintenance"},
 	{"/ui/redundancy/line-a/maintenance?server=m1&active=false", maintenance, []string{"End the maintenance of m1"}, nil, "The maintenance of m1 is over"},
 	{"/ui/members/transfer?to=m2", transfer, []string{"Transfer leadership to m2", "No ServiceLevel moves"}, nil, "m2 leads the group"},
@@ -131,8 +138,8 @@ func TestChangesAskForWhatTheyShow(t *testing.T) {
 	if published.GetExpectedGeneration() != 3 || published.GetTopology().GetSets()[0].GetServers()[1].GetRole() != "Primary" || published.GetTopology().GetSets()[0].GetServers()[0].GetRole() != "Backup" {
 		t.Errorf("published %v", published)
 	}
-	if read := s.called(getTopology)[0].request.(*quoratev1.GetTopologyRequest); read.GetGeneration() != 3 {
-		t.Errorf("the draft is made of %v", read)
+	if asked := s.called(planChange)[0].request.(*quoratev1.PlanChangeRequest); asked.GetExpectedGeneration() != 3 || asked.GetSwap().GetTo() != "m2" {
+		t.Errorf("the draft is made of %v", asked)
 	}
 	post("/ui/redundancy/line-a/rollback", url.Values{"request": {"r2"}, "based": {"3"}})
 	if r := s.called(rollback)[0].request.(*quoratev1.RollbackApplyRequest); r.GetExpectedGeneration() != 3 || r.GetSet() != "line-a" {
@@ -218,8 +225,7 @@ func TestFormsThatAreNotRight(t *testing.T) {
 		{swap, url.Values{"request": {"a\nb"}, "based": {"3"}}, "request"},
 		{swap, url.Values{"request": {"r"}, "based": {"three"}}, "based"},
 		{swap, url.Values{"request": {"r"}, "to": {"m2"}}, "based"},
-		{swap, url.Values{"request": {"r"}, "based": {"3"}, "to": {"m1"}}, "to"},
-		{swap, url.Values{"request": {"r"}, "based": {"3"}, "to": {"m9"}}, "to"},
+		{swap, url.Values{"request": {"r"}, "based": {"3"}}, "to"},
 		{swap, url.Values{"request": {"r"}, "based": {"3"}, "to": {"\xff"}}, "to"},
 		{maintain, url.Values{"request": {"r"}, "server": {"m1"}, "active": {"true"}, "minutes": {"0"}}, "minutes"},
 		{maintain, url.Values{"request": {"r"}, "server": {"m1"}, "active": {"true"}, "minutes": {"43201"}}, "minutes"},
@@ -240,20 +246,19 @@ func TestFormsThatAreNotRight(t *testing.T) {
 	large := s.do(t, http.MethodPost, maintain, url.Values{"request": {"r"}, "reason": {strings.Repeat("x", int(s.config.Limits.MaxFormBytes))}})
 	large.wants(t, http.StatusRequestEntityTooLarge, "The form can&#39;t be read")
 	s.get(t, "/ui/redundancy/line-a/maintenance?server=m9&active=true").wants(t, http.StatusNotFound, "set line-a has no server")
-	s.get(t, "/ui/redundancy/line-b/swap").wants(t, http.StatusNotFound, "no set line-b")
 	s.get(t, "/ui/members/transfer?to=m9").wants(t, http.StatusNotFound, "is no member of the group")
 }
 
 // The roles of a set of more than two go to the fittest, or to whom the operator names.
 func TestTheDraftCanNameAnotherPrimary(t *testing.T) {
 	s := readyToChange(t, operator)
-	s.set(func(o *quoratev1.GetOverviewResponse) {
-		set := o.Generation.Topology.Sets[0]
-		set.Servers = append(set.Servers, &quoratev1.RedundantServer{Member: "m3", Role: "Backup"})
-		o.Members[1].Reachable, o.Members[2].Band = false, "Authoritative"
-	})
-	s.get(t, "/ui/redundancy/line-a/swap").wants(t, http.StatusOK, "Draft: make m3 the Primary", "<option selected>m3</option>", "<option>m2</option>")
-	s.get(t, "/ui/redundancy/line-a/swap?to=m2").wants(t, http.StatusOK, "Draft: make m2 the Primary", `name="to" value="m2"`)
+	planned := s.answers[planChange].(*quoratev1.PlanChangeResponse)
+	planned.To, planned.Backups = "m3", []string{"m3", "m2"}
+	s.get(t, "/ui/redundancy/line-a/swap").wants(t, http.StatusOK, "Draft: make m3 the Primary", "<option selected>m3</option>", "<option>m2</option>", `name="to" value="m3"`)
+	s.get(t, "/ui/redundancy/line-a/swap?to=m2")
+	if asked := s.called(planChange)[1].request.(*quoratev1.PlanChangeRequest); asked.GetSwap().GetTo() != "m2" {
+		t.Errorf("asked for %v", asked)
+	}
 }
 
 func TestNothingToResumeOrToGiveUp(t *testing.T) {
@@ -264,6 +269,7 @@ func TestNothingToResumeOrToGiveUp(t *testing.T) {
 		o.Rollouts[0].State = quoratev1.RolloutState_ROLLOUT_STATE_STOPPED
 		o.Rollouts[0].Servers[0].AppliedGeneration = 0
 	})
+	s.failures[planChange] = refused(codes.FailedPrecondition, reasonNothingApplied, "there is none", nil)
 	page := s.get(t, "/ui/redundancy/line-a/rollback")
 	page.wants(t, http.StatusOK, "there is nothing to go back to")
 	page.lacks(t, `<form method="post"`)

@@ -135,8 +135,8 @@ func TestTextIsInertWhereverItStands(t *testing.T) {
 		poison(e.ProtoReflect(), nil)
 		s.events = append(s.events, e)
 	}
-	plan := s.answers[planMethod].(*quoratev1.PlanTopologyResponse)
-	full(plan.ProtoReflect(), 6)
+	plan := s.answers[planChange].(*quoratev1.PlanChangeResponse)
+	full(plan.ProtoReflect(), 7)
 	poison(plan.ProtoReflect(), nil)
 	see := func() {
 		t.Helper()

@@ -14,6 +14,12 @@ var swapChange = change{
 	plan: planSwap, make: makeSwap,
 }
 
+// Roles, as topologies write them.
+const (
+	rolePrimary = "Primary"
+	roleBackup  = "Backup"
+)
+
 // draftView is a draft with its plan.
 type draftView struct {
 	Set, From, To string
@@ -118,6 +124,12 @@ func planSwap(ctx context.Context, r *reader) (plan, error) {
 		Ask:     fmt.Sprintf("%s becomes the Primary of %s%s. Clients that follow the standard move to %s.", to, id, former, to),
 		Command: commandLine("topology", "swap", id, "--to", to, "--expect", strconv.FormatUint(view.Based, 10)),
 	}, nil
+}
+
+// planDraft asks the group what publishing a draft would bring.
+func planDraft(ctx context.Context, r *reader, draft *quoratev1.Topology, based uint64) (draftView, error) {
+	planned, err := quoratev1.NewTopologyServiceClient(r.conn).PlanTopology(ctx, &quoratev1.PlanTopologyRequest{Topology: draft, ExpectedGeneration: &based})
+	return newDraftView(planned), err
 }
 
 // newDraftView shows what the group says that publishing a draft would bring.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -175,6 +176,9 @@ func (g *guarded) do(role pki.Role, method, path, form string, headers ...string
 	return said{response.StatusCode, string(body)}
 }
 
+// outageBox finds the value of the box that accepts an outage.
+var outageBox = regexp.MustCompile(`name="outage" value="([^"]+)"`)
+
 // forgeries are forms of every change, made by hand.
 var forgeries = map[string]string{
 	"/ui/redundancy/line-a/swap":        "request=forged&based=1&to=m2",
@@ -217,7 +221,12 @@ func TestRolesAreThoseOfTheCertificate(t *testing.T) {
 	if answer := g.do(pki.RoleOperator, http.MethodPost, "/ui/members/transfer", forgeries["/ui/members/transfer"]); answer.code != http.StatusForbidden {
 		t.Errorf("an operator transfers the leadership: %d", answer.code)
 	}
-	if answer := g.do(pki.RoleOperator, http.MethodPost, set+"/maintenance", forgeries[set+"/maintenance"], "Sec-Fetch-Site", "same-origin"); answer.code != http.StatusSeeOther {
+	// It is the only server of its set.
+	mark := outageBox.FindStringSubmatch(g.do(pki.RoleOperator, http.MethodGet, set+"/maintenance?server=m1&active=true", "").body)
+	if mark == nil {
+		t.Fatal("the maintenance of the only server is not asked about twice")
+	}
+	if answer := g.do(pki.RoleOperator, http.MethodPost, set+"/maintenance", forgeries[set+"/maintenance"]+"&outage="+mark[1], "Sec-Fetch-Site", "same-origin"); answer.code != http.StatusSeeOther {
 		t.Errorf("an operator's maintenance: %d\n%s", answer.code, answer.body)
 	}
 	t.Run("a viewer's page is live", func(t *testing.T) { aViewersPageIsLive(browser, t, g) })
