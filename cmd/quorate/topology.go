@@ -84,7 +84,7 @@ func newTopologyPlan(o *options) *cobra.Command {
 				return err
 			}
 			o.planSources(cmd.Context(), topology, answer)
-			return o.show(answer, func(p *printer) { printPlan(p, answer) })
+			return o.show(answer, func(p *printer) { printTopologyPlan(p, answer) })
 		})
 	}
 	return cmd

@@ -47,7 +47,7 @@ why. At a terminal it then asks; elsewhere it changes nothing and ends with exit
 			case err != nil:
 				return err
 			case dryRun:
-				return o.show(planned, func(p *printer) { printPlan(p, planned.GetPlan()) })
+				return o.show(planned, func(p *printer) { printTopologyPlan(p, planned.GetPlan()) })
 			}
 			outage.warn(planned.GetPlan().GetOutages())
 			if err := outage.decide(planned.GetPlan().GetOutages()); err != nil {

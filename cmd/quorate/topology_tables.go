@@ -57,8 +57,8 @@ func printChanges(p *printer, changes []*quoratev1.TopologyChange) {
 	p.table([]string{"PATH", "BEFORE", "AFTER"}, rows)
 }
 
-// printPlan shows what a publish would bring, with outages first.
-func printPlan(p *printer, plan *quoratev1.PlanTopologyResponse) {
+// printTopologyPlan shows what a publish would bring, with outages first.
+func printTopologyPlan(p *printer, plan *quoratev1.PlanTopologyResponse) {
 	printOutages(p, plan.GetOutages())
 	p.line("would become generation %d, digest %s", plan.GetNextGeneration(), short(plan.GetDigest()))
 	printChanges(p, plan.GetChanges())
