@@ -7,9 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
+	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -65,7 +64,7 @@ func (f *outageFlags) guard(ctx context.Context, plan planner, change func() err
 		}
 	}
 	// A change that is repeated under its request id has a generation that is no longer current, and then does nothing.
-	if status.Code(unplanned) == codes.Aborted {
+	if reasonOf(unplanned) == fsm.ReasonGenerationConflict {
 		unplanned = nil
 	}
 	if unplanned != nil && f.refuse {

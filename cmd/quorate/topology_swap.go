@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -42,7 +43,7 @@ why. At a terminal it then asks; elsewhere it changes nothing and ends with exit
 			switch {
 			case status.Code(err) == codes.Unimplemented:
 				return fmt.Errorf("this member is too old to plan a swap; ask another, or publish the swapped topology: %w", err)
-			case status.Code(err) == codes.Aborted && o.requestID != "" && !dryRun:
+			case reasonOf(err) == fsm.ReasonGenerationConflict && o.requestID != "" && !dryRun:
 				return o.swappedBefore(cmd.Context(), client, expect, err)
 			case err != nil:
 				return err
