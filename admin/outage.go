@@ -76,5 +76,17 @@ func (r *reader) replan(ctx context.Context, o order, request *quoratev1.PlanCha
 	return planned, o.accept(planned.GetPlan().GetOutages())
 }
 
+// replanDraft does so for a document. Of a draft that was overtaken the publish itself tells whether that was by this very form.
+func (r *reader) replanDraft(ctx context.Context, o order, draft *quoratev1.Topology) error {
+	planned, err := planDraft(ctx, r, draft, o.based)
+	switch {
+	case overtaken(err):
+		return nil
+	case err != nil:
+		return err
+	}
+	return o.accept(planned.Outages)
+}
+
 // overtaken tells whether a plan failed because the generation that it is based on is no longer current.
 func overtaken(err error) bool { return err != nil && pageErrorOf(err).Current != 0 }

@@ -73,6 +73,19 @@ func TestAnOutageIsSaidFirstAndNeedsTheBox(t *testing.T) {
 	}
 }
 
+func TestADocumentIsPlannedAgainWhenItIsPosted(t *testing.T) {
+	s := readyToChange(t, operator)
+	const remove = "/ui/topology/set/line-a/remove"
+	page := s.get(t, remove)
+	s.expect(deadServer)
+	page = s.do(t, http.MethodPost, remove, hiddenFields(page.body))
+	page.wants(t, http.StatusConflict, deadServer)
+	s.do(t, http.MethodPost, remove, tick(t, page, hiddenFields(page.body))).wants(t, http.StatusSeeOther)
+	if n := len(s.called(publish)); n != 1 {
+		t.Errorf("it was published %d times", n)
+	}
+}
+
 func TestASwapThatIsPostedTwiceFindsItsGeneration(t *testing.T) {
 	s := readyToChange(t, operator)
 	s.failures[planChange] = refused(codes.Aborted, "GENERATION_CONFLICT", "generation 4 is current, not 3", map[string]string{"current_generation": "4"})

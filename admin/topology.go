@@ -102,7 +102,7 @@ func planRemoval(ctx context.Context, r *reader) (plan, error) {
 		return plan{}, err
 	}
 	return plan{
-		Title: "Remove set " + id, Template: "topology.removal", Data: v, Wide: true, Danger: true, Back: root + topologyPath,
+		Title: "Remove set " + id, Outages: v.Draft.Outages, Template: "topology.removal", Data: v, Wide: true, Danger: true, Back: root + topologyPath,
 		Button: fmt.Sprintf("Publish generation %d", v.Draft.Next), Based: current.GetNumber(), Command: publishCommand(current.GetNumber()),
 		Ask: fmt.Sprintf("Set %s is removed: its clients will have no Healthy server.", id),
 	}, nil
@@ -127,6 +127,9 @@ func publishCommand(based uint64) string {
 
 // publishEdited publishes a draft, and leads to the set that was edited, or else to the list of all.
 func publishEdited(ctx context.Context, r *reader, o order, draft *quoratev1.Topology, set string) (done, error) {
+	if err := r.replanDraft(ctx, o, draft); err != nil {
+		return done{}, err
+	}
 	answer, err := quoratev1.NewTopologyServiceClient(r.conn).PublishTopology(ctx, &quoratev1.PublishTopologyRequest{
 		RequestId: o.id, ExpectedGeneration: &o.based, Topology: draft,
 	})

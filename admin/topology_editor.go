@@ -196,7 +196,7 @@ func (e *editor) plan(ctx context.Context, r *reader, p *plan) error {
 	if len(view.Changes) == 0 {
 		return nil
 	}
-	e.Draft = &view
+	e.Draft, p.Outages = &view, view.Outages
 	p.Button, p.Based = fmt.Sprintf("Publish generation %d", view.Next), view.Based
 	p.Ask, p.Danger = summary(current.GetTopology(), draft)
 	if member := e.onlyAdds(draft); member != "" {

@@ -205,7 +205,7 @@ func TestEditorChangesAndRemoves(t *testing.T) {
 
 	const remove = "/ui/topology/set/line-b/remove"
 	page = e.get(t, remove)
-	page.wants(t, http.StatusOK, "The clients of line-b will have no Healthy server")
+	page.wants(t, http.StatusOK, "The servers of line-b go to level 1")
 	e.confirm(remove, page, plantWith(t, append(changed, "  - {id: line-b", "#")...))
 	e.get(t, remove).wants(t, http.StatusNotFound)
 	e.get(t, "/ui/topology/set/line-b").wants(t, http.StatusNotFound)

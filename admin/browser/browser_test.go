@@ -214,7 +214,7 @@ type plant struct {
 	conns map[string]*grpc.ClientConn
 }
 
-func startPlant(t *testing.T) *plant {
+func startPlant(t *testing.T, settings ...string) *plant {
 	t.Helper()
 	chromium(t)
 	binary, err := devgroup.Built()
@@ -227,7 +227,7 @@ func startPlant(t *testing.T) *plant {
 	var log devgroup.Output
 	g, err := devgroup.Start(ctx, devgroup.Options{
 		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: base, Log: &log,
-		Set: []string{"redundancy.probeInterval=250ms", "redundancy.recoverDwell=1s", devgroup.SteadyLeader},
+		Set: append([]string{"redundancy.probeInterval=250ms", "redundancy.recoverDwell=1s", devgroup.SteadyLeader}, settings...),
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.String())

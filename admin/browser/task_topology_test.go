@@ -143,9 +143,9 @@ func TestEditorInUse(t *testing.T) {
 
 	// With the last set gone, one is made from nothing.
 	b.click("#remove-line-a")
-	b.shows("will have no Healthy server")
-	b.click("[data-ask]")
-	b.click("#ask button[type=submit]")
+	b.shows("set line-a is removed: clients will have no Healthy server")
+	b.click("#outage")
+	b.click(".confirmation button.danger")
 	b.shows("There is no set yet")
 	b.look(360, "light")
 	b.click("#add-set")

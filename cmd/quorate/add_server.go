@@ -31,6 +31,8 @@ names itself; of a member that does not answer, give them by flags. If the set i
 		},
 	}
 	draft.addExpect(cmd)
+	outage := addOutageFlags(cmd, o)
+	outage.strict = true
 	cmd.Flags().StringVar(&server.ApplicationUri, "application-uri", "", "the server's `URI` (default: what the member says)")
 	cmd.Flags().StringVar(&server.EndpointUrl, "endpoint-url", "", "the `URL` at which clients reach it (default: what the member says)")
 	cmd.Flags().StringVar(&server.HealthUrl, "health-url", "", "the `URL` at which its peers probe it (default: what the member says)")
@@ -49,7 +51,7 @@ names itself; of a member that does not answer, give them by flags. If the set i
 			if err != nil {
 				return nil, err
 			}
-			answer, err := client.PublishTopology(cmd.Context(), &quoratev1.PublishTopologyRequest{RequestId: id, ExpectedGeneration: &expect, Topology: topology})
+			answer, err := outage.publish(cmd.Context(), client, &quoratev1.PublishTopologyRequest{RequestId: id, ExpectedGeneration: &expect, Topology: topology})
 			if err == nil && raised != 0 {
 				o.say("set %s was full: its policy max_servers is %d now", arguments[0], raised)
 			}

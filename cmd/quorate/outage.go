@@ -82,6 +82,18 @@ func (f *outageFlags) guard(ctx context.Context, plan planner, change func() err
 	return nil
 }
 
+// publish guards a publish.
+func (f *outageFlags) publish(ctx context.Context, client quoratev1.TopologyServiceClient, r *quoratev1.PublishTopologyRequest) (answer published, err error) {
+	plan := func(ctx context.Context) (*quoratev1.PlanTopologyResponse, error) {
+		return client.PlanTopology(ctx, &quoratev1.PlanTopologyRequest{ExpectedGeneration: r.ExpectedGeneration, Topology: r.GetTopology(), Force: r.GetForce()})
+	}
+	err = f.guard(ctx, plan, func() (err error) {
+		answer, err = client.PublishTopology(ctx, r)
+		return err
+	})
+	return answer, err
+}
+
 // look plans, in half of the time that the change itself may take.
 func (f *outageFlags) look(ctx context.Context, plan planner) ([]*quoratev1.Outage, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.o.timeout/2)

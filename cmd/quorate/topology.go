@@ -106,17 +106,10 @@ func newTopologyPublish(o *options) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (answer published, err error) {
-			plan := func(ctx context.Context) (*quoratev1.PlanTopologyResponse, error) {
-				return client.PlanTopology(ctx, &quoratev1.PlanTopologyRequest{ExpectedGeneration: &expect, Topology: topology, Force: draft.force})
-			}
-			err = outage.guard(cmd.Context(), plan, func() (err error) {
-				answer, err = client.PublishTopology(cmd.Context(), &quoratev1.PublishTopologyRequest{
-					RequestId: id, ExpectedGeneration: &expect, Topology: topology, Force: draft.force,
-				})
-				return err
+		return draft.publish(cmd, o, func(client quoratev1.TopologyServiceClient, id string, expect uint64) (published, error) {
+			return outage.publish(cmd.Context(), client, &quoratev1.PublishTopologyRequest{
+				RequestId: id, ExpectedGeneration: &expect, Topology: topology, Force: draft.force,
 			})
-			return answer, err
 		})
 	}
 	return cmd
