@@ -52,6 +52,8 @@ type editing struct {
 	t *testing.T
 	// generations are by number; the first is the empty one.
 	generations []*quoratev1.Topology
+	// outages are what every plan says.
+	outages []*quoratev1.Outage
 }
 
 func startEditing(t *testing.T, topologies ...*quoratev1.Topology) *editing {
@@ -107,7 +109,7 @@ func (c editingCaller) Invoke(ctx context.Context, method string, args, reply an
 	case *quoratev1.DiffTopologyRequest:
 		answer = &quoratev1.DiffTopologyResponse{Changes: fsm.Diff(c.generations[r.GetFrom()], c.generations[r.GetTo()])}
 	case *quoratev1.PlanTopologyRequest:
-		answer = &quoratev1.PlanTopologyResponse{NextGeneration: current + 1, Changes: fsm.Diff(c.generations[current], r.GetTopology())}
+		answer = &quoratev1.PlanTopologyResponse{NextGeneration: current + 1, Changes: fsm.Diff(c.generations[current], r.GetTopology()), Outages: c.outages}
 	case *quoratev1.PublishTopologyRequest:
 		c.publish(r.GetTopology())
 		answer = &quoratev1.PublishTopologyResponse{Generation: &quoratev1.Generation{Number: current + 1}}
@@ -296,6 +298,21 @@ func TestEditorOverrulesOnlyWhatItHasShown(t *testing.T) {
 	page = e.press(lineA, page, "overrule:3")
 	page.wants(t, http.StatusOK, "<del>240</del>")
 	e.confirm(lineA, page, plantWith(t, "stand_in: 210", "stand_in: 220"))
+}
+
+func TestEditorAsksTwiceBeforeAnOutage(t *testing.T) {
+	e := startEditing(t, plantWith(t))
+	page := e.press(lineA, e.get(t, lineA), "plan", "primary", "m2")
+	// The server dies between the plan and the post.
+	e.outages = []*quoratev1.Outage{{Set: "line-a", Text: deadServer}}
+	page = e.do(t, http.MethodPost, lineA, page.form(t, false))
+	page.wants(t, http.StatusConflict, deadServer, `aria-label="m2 is the Primary" checked`)
+	if len(e.generations) != 2 {
+		t.Fatal("it was published without the box")
+	}
+	if posted := e.do(t, http.MethodPost, lineA, tick(t, page, page.form(t, false))); posted.code != http.StatusSeeOther || len(e.generations) != 3 {
+		t.Errorf("with the box ticked: %d\n%s", posted.code, posted.body)
+	}
 }
 
 func TestEditorAsYAML(t *testing.T) {
