@@ -167,7 +167,7 @@ func TestTheTimelineTellsOfOriginsAndPins(t *testing.T) {
 		{Revision: 8, Body: &quoratev1.Event_PinChanged{PinChanged: &quoratev1.Pin{Path: "/a"}}},
 		{Revision: 7, Body: &quoratev1.Event_PinChanged{PinChanged: &quoratev1.Pin{Path: "/a", Sha256: strings.Repeat("ef", 32)}}},
 	}
-	s.get(t, "/ui/timeline?noun=origin").wants(t, http.StatusOK, "origin nas disabled", "smb at /recipes, priority 20", "/a is no longer pinned", "/a pinned to efefefefefef<")
+	s.get(t, "/ui/timeline?kind=origin").wants(t, http.StatusOK, "origin nas disabled", "smb at /recipes, priority 20", "/a is no longer pinned", "/a pinned to efefefefefef<")
 	if kinds := s.called(quoratev1.EventService_ListEvents_FullMethodName)[0].request.(*quoratev1.ListEventsRequest).GetKinds(); len(kinds) != 2 {
 		t.Errorf("the events of origins are %q", kinds)
 	}

@@ -410,7 +410,7 @@ func TestEventsOfPartitionsAreTold(t *testing.T) {
 	}
 	s := serve(t, viewer, Limits{})
 	s.events = []*quoratev1.Event{created("p1")}
-	s.get(t, "/ui/timeline?partition=p1&noun=partition").wants(t, http.StatusOK, `<a class="id" href="/ui/partitions/id/p1">p1</a>`, `name="partition" maxlength="64" autocomplete="off" spellcheck="false" value="p1"`)
+	s.get(t, "/ui/timeline?partition=p1&kind=partition").wants(t, http.StatusOK, `<a class="id" href="/ui/partitions/id/p1">p1</a>`, `name="partition" maxlength="64" autocomplete="off" spellcheck="false" value="p1"`)
 	list := s.called(quoratev1.EventService_ListEvents_FullMethodName)[0].request.(*quoratev1.ListEventsRequest)
 	if list.GetPartition() != "p1" || strings.Join(list.GetKinds(), " ") != "partitions_created partition_changed partition_settings_changed" {
 		t.Errorf("asked for %v", list)

@@ -81,7 +81,7 @@ func TestWithoutALeaderThePageShowsWhatTheMemberKnows(t *testing.T) {
 
 func TestAPageIsOfOneRevision(t *testing.T) {
 	s := serve(t, viewer, Limits{})
-	s.get(t, "/ui/timeline?noun=topology&set=line-a")
+	s.get(t, "/ui/timeline?kind=topology&set=line-a")
 	lists := s.called(quoratev1.EventService_ListEvents_FullMethodName)
 	if len(lists) != 1 {
 		t.Fatalf("%d lists", len(lists))
@@ -123,7 +123,7 @@ func TestWhatCanNotBeReadIsSaid(t *testing.T) {
 	s.get(t, "/ui/redundancy/"+strings.Repeat("x", maxArgument+1)).wants(t, http.StatusBadRequest, "<code>set</code>")
 	s.get(t, "/ui/redundancy/a%0Ab").wants(t, http.StatusBadRequest, "<code>set</code>")
 	s.get(t, "/ui/redundancy/a%ff").wants(t, http.StatusBadRequest, "<code>set</code>")
-	for query, field := range map[string]string{"before=x": "before", "before=0": "before", "before=7&sequence=x": "sequence", "kind=nothing": "kind", "noun=level&kind=topology_published": "kind"} {
+	for query, field := range map[string]string{"before=x": "before", "before=0": "before", "before=7&sequence=x": "sequence"} {
 		s.get(t, "/ui/timeline?"+query).wants(t, http.StatusBadRequest, "<code>"+field+"</code>")
 	}
 	s.failures[quoratev1.OverviewService_GetOverview_FullMethodName] = refused(codes.FailedPrecondition, reasonDiverged, "diverged", nil)

@@ -5,6 +5,10 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"time"
+	_ "time/tzdata" // The browser names its zone, which this machine need not know.
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	quoratev1 "quorate/proto/quorate/v1"
 	"quorate/story"
@@ -13,11 +17,14 @@ import (
 // timelinePath is where the timeline is, below root.
 const timelinePath = "timeline"
 
+// timelineFilters are the arguments that the form has; each is also a flag of "quorate events".
+var timelineFilters = []string{"by", "since", "until", "set", "server", "partition", "kind"}
+
 // timelineSection is one causal list of everything that changed: the events of the log, by
 // revision.
 var timelineSection = section{title: "Timeline", path: timelinePath, screens: []screen{{
 	pattern: timelinePath,
-	params:  []string{"noun", "kind", "set", "server", "partition", "before", "sequence"},
+	params:  append([]string{"people", "zone", "before", "sequence"}, timelineFilters...),
 	title:   func(arguments) string { return "Timeline" },
 	read:    readTimeline,
 }}}
@@ -30,9 +37,16 @@ type timelineView struct {
 	Events []eventView
 	// Older leads to the page before, empty if there is none; Newest leads to the first page from a later one.
 	Older, Newest string
-	// KnownFrom is the first revision that this member remembers, if there is something before.
-	KnownFrom uint64
-	Member    string
+	// Bounds say from when it is complete; Partial says that this leaves out some of the time asked for.
+	Bounds  []story.Bound
+	Partial bool
+	// Since and Until are what the typed times were taken for, in Zone.
+	Since, Until, Zone string
+	// People are those on this page, to be offered in the form.
+	People []string
+	// Audits says that the visitor is told all that people change.
+	Audits  bool
+	Command string
 }
 
 // timelineFilter is the form above it.
@@ -43,7 +57,10 @@ type timelineFilter struct {
 	Kinds         []story.Kind
 	Sets, Servers []string
 	Active        bool
-	Path          string
+	// Path is the timeline without filters; Everything and People are with those of the form.
+	Path, Everything, People string
+	// Wrong is what can't be understood of the form.
+	Wrong *story.FieldError
 }
 
 // eventView is an event, told to people.
@@ -70,22 +87,75 @@ func readTimeline(ctx context.Context, r *reader) ([]part, error) {
 	if err != nil {
 		return nil, err
 	}
-	request, err := r.eventsRequest(o.GetHeader().GetRevision())
+	filter := r.filter(o)
+	// Without a script there is no zone, which is UTC; so is one that is not known. The page says which it took.
+	zone, err := time.LoadLocation(r.arguments["zone"])
 	if err != nil {
+		zone = time.UTC
+	}
+	// To the minute, so that "8h" does not move the page with each look.
+	request, wrong := r.question().Request(r.now.Truncate(time.Minute).In(zone))
+	if wrong != nil {
+		// The form stays, with what was typed.
+		filter.Wrong = wrong
+		return []part{{template: "timeline.filter", data: filter}}, nil
+	}
+	if err := r.place(request, o.GetHeader().GetRevision()); err != nil {
 		return nil, err
 	}
 	list, err := quoratev1.NewEventServiceClient(r.conn).ListEvents(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	v := timelineView{Member: o.GetHeader().GetMember()}
+	v := r.timeline(list)
+	v.Bounds, v.Partial = story.Bounds(request, list)
+	v.Since, v.Until, v.Zone = minuteIn(zone, request.GetSince()), minuteIn(zone, request.GetUntil()), zone.String()
+	return []part{{template: "timeline.filter", data: filter}, {template: "timeline.list", data: v}}, nil
+}
+
+func minuteIn(zone *time.Location, t *timestamppb.Timestamp) string {
+	if t == nil {
+		return ""
+	}
+	return t.AsTime().In(zone).Format("Mon 2006-01-02 15:04")
+}
+
+func (r *reader) question() story.Question {
+	a := r.arguments
+	q := story.Question{People: a["people"] != "", By: a["by"], Since: a["since"], Until: a["until"], Set: a["set"], Server: a["server"], Partition: a["partition"]}
+	if a["kind"] != "" {
+		q.Kinds = []string{a["kind"]}
+	}
+	return q
+}
+
+// place makes a request one for a page of no later than a revision, so that the list tells nothing that the rest of the page doesn't know.
+func (r *reader) place(request *quoratev1.ListEventsRequest, revision uint64) (err error) {
+	request.Read, request.BeforeRevision, request.Limit = r.local(), revision+1, timelineRows
+	before := r.arguments["before"]
+	if before == "" {
+		return nil
+	}
+	if request.BeforeRevision, err = strconv.ParseUint(before, 10, 64); err != nil || request.BeforeRevision == 0 {
+		return invalid("before", "is not a revision")
+	}
+	sequence, err := strconv.ParseUint(cmp.Or(r.arguments["sequence"], "0"), 10, 32)
+	if err != nil {
+		return invalid("sequence", "is not the place of an event in its revision")
+	}
+	request.BeforeSequence = uint32(sequence)
+	return nil
+}
+
+func (r *reader) timeline(list *quoratev1.ListEventsResponse) timelineView {
+	v := timelineView{Audits: r.may(quoratev1.AuditService_ListAuditRecords_FullMethodName)}
 	for i, event := range list.GetEvents() {
 		e := newEventView(event)
-		e.Same = i > 0 && list.GetEvents()[i-1].GetRevision() == event.GetRevision()
+		e.Text, e.Same = e.Sentence(), i > 0 && list.GetEvents()[i-1].GetRevision() == event.GetRevision()
 		v.Events = append(v.Events, e)
-	}
-	if list.GetKnownFrom() > 1 && list.GetComplete() {
-		v.KnownFrom = list.GetKnownFrom()
+		if name := event.GetActor().GetName(); name != "" && !slices.Contains(v.People, name) {
+			v.People = append(v.People, name)
+		}
 	}
 	if n := len(list.GetEvents()); n > 0 && !list.GetComplete() {
 		last := list.GetEvents()[n-1]
@@ -96,50 +166,24 @@ func readTimeline(ctx context.Context, r *reader) ([]part, error) {
 	if r.arguments["before"] != "" {
 		v.Newest = r.address(timelinePath, map[string]string{"before": "", "sequence": ""})
 	}
-	return []part{{template: "timeline.filter", data: r.filter(o)}, {template: "timeline.list", data: v}}, nil
-}
-
-// eventsRequest asks for a page of no later than a revision, so that the list tells nothing that the rest of the page doesn't know.
-func (r *reader) eventsRequest(revision uint64) (*quoratev1.ListEventsRequest, error) {
-	request := &quoratev1.ListEventsRequest{
-		Read: r.local(), BeforeRevision: revision + 1, Limit: timelineRows, Set: r.arguments["set"], Server: r.arguments["server"],
-		Partition: r.arguments["partition"],
+	command := []string{"events"}
+	if r.arguments["people"] != "" {
+		command = append(command, "--people")
 	}
-	if before := r.arguments["before"]; before != "" {
-		var err error
-		if request.BeforeRevision, err = strconv.ParseUint(before, 10, 64); err != nil || request.BeforeRevision == 0 {
-			return nil, invalid("before", "is not a revision")
+	for _, name := range timelineFilters {
+		if value := r.arguments[name]; value != "" {
+			command = append(command, "--"+name, value)
 		}
-		sequence, err := strconv.ParseUint(cmp.Or(r.arguments["sequence"], "0"), 10, 32)
-		if err != nil {
-			return nil, invalid("sequence", "is not the place of an event in its revision")
-		}
-		request.BeforeSequence = uint32(sequence)
 	}
-	for _, kind := range story.Kinds {
-		if resource := r.arguments["noun"]; resource != "" && kind.Resource != resource {
-			continue
-		}
-		if name := r.arguments["kind"]; name != "" && kind.Name != name {
-			continue
-		}
-		request.Kinds = append(request.Kinds, kind.Name)
-	}
-	switch len(request.Kinds) {
-	case 0:
-		return nil, invalid("kind", "there are no events of this noun and kind")
-	case len(story.Kinds):
-		request.Kinds = nil
-	}
-	return request, nil
+	v.Command = commandLine(command...)
+	return v
 }
 
 func (r *reader) filter(o *quoratev1.GetOverviewResponse) timelineFilter {
-	f := timelineFilter{Given: r.arguments, Kinds: story.Kinds, Path: root + timelinePath}
-	for _, kind := range story.Kinds {
-		if !slices.Contains(f.Resources, kind.Resource) {
-			f.Resources = append(f.Resources, kind.Resource)
-		}
+	f := timelineFilter{
+		Given: r.arguments, Resources: story.Resources, Kinds: story.Kinds, Path: root + timelinePath,
+		Everything: r.address(timelinePath, map[string]string{"people": "", "before": "", "sequence": ""}),
+		People:     r.address(timelinePath, map[string]string{"people": "1", "before": "", "sequence": ""}),
 	}
 	for _, set := range o.GetGeneration().GetTopology().GetSets() {
 		f.Sets = append(f.Sets, set.GetId())
@@ -147,8 +191,15 @@ func (r *reader) filter(o *quoratev1.GetOverviewResponse) timelineFilter {
 	for _, m := range o.GetMembers() {
 		f.Servers = append(f.Servers, m.GetId())
 	}
-	for _, name := range []string{"noun", "kind", "set", "server", "partition"} {
-		f.Active = f.Active || r.arguments[name] != ""
-	}
+	// What is gone still has a past.
+	f.Sets, f.Servers = including(f.Sets, r.arguments["set"]), including(f.Servers, r.arguments["server"])
+	f.Active = slices.ContainsFunc(timelineFilters, func(name string) bool { return r.arguments[name] != "" })
 	return f
+}
+
+func including(list []string, name string) []string {
+	if name == "" || slices.Contains(list, name) {
+		return list
+	}
+	return append(list, name)
 }

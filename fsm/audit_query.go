@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 
@@ -28,6 +29,36 @@ func (s *State) AuditRecords(q *quoratev1.ListAuditRecordsRequest, limit int) (r
 		slices.Reverse(records)
 	}
 	return records[:min(len(records), limit)], len(records) > limit
+}
+
+// AuditBackward goes through the records of a class, newest first.
+func (s *State) AuditBackward(class string) iter.Seq[*quoratev1.AuditRecord] {
+	c := s.trail.classes[auditClassIndex(class)]
+	return func(yield func(*quoratev1.AuditRecord) bool) {
+		for e := c.newest; e != nil; e = e.before {
+			if !yield(&e.record) {
+				return
+			}
+		}
+		for _, block := range slices.Backward(c.full) {
+			for _, r := range slices.Backward(block[:]) {
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// OldestAuditRecord returns the first record that a class keeps, nil if it has none, and whether it has dropped any.
+func (s *State) OldestAuditRecord(class string) (oldest *quoratev1.AuditRecord, dropped bool) {
+	c := &s.trail.classes[auditClassIndex(class)]
+	if len(c.full) > 0 {
+		oldest = c.full[0][0]
+	} else if c.open > 0 {
+		oldest = c.unblocked()[0]
+	}
+	return oldest, c.dropped > 0
 }
 
 // AuditMissed returns the classes of a request that have dropped records above its after.

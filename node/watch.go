@@ -117,6 +117,8 @@ func (h *history) older(before uint64, limit int) (events []*quoratev1.Event) {
 type Kept struct {
 	// Revision is the last one that is reflected, and From the first of which every event was kept.
 	Revision, From uint64
+	// Since is the time of the oldest event from there on, zero if none has one.
+	Since time.Time
 
 	history *history
 	end     uint64 // the number of the first event after it
@@ -134,6 +136,11 @@ func (n *Node) Events(ctx context.Context, least uint64) (*Kept, error) {
 	for {
 		h.mu.Lock()
 		kept, grown := &Kept{Revision: h.revision, From: h.dropped + 1, history: h, end: h.end}, h.grown
+		for number := h.first; number < h.end && kept.Since.IsZero(); number++ {
+			if e := h.at(number); e.Revision >= kept.From && e.WallTime != nil {
+				kept.Since = e.WallTime.AsTime()
+			}
+		}
 		h.mu.Unlock()
 		if kept.Revision >= least {
 			return kept, nil

@@ -17,11 +17,8 @@ type auditService struct {
 
 // ListAuditRecords returns a page of the audit trail.
 func (a *auditService) ListAuditRecords(ctx context.Context, request *quoratev1.ListAuditRecordsRequest) (*quoratev1.ListAuditRecordsResponse, error) {
-	if t := request.GetSince(); t != nil && !t.IsValid() {
-		return nil, invalid("since", "it is no time of the years 1 to 9999")
-	}
-	if t := request.GetUntil(); t != nil && !t.IsValid() {
-		return nil, invalid("until", "it is no time of the years 1 to 9999")
+	if err := checkSpan(request.GetSince(), request.GetUntil()); err != nil {
+		return nil, err
 	}
 	view, header, err := a.server.read(ctx, request.GetRead())
 	if err != nil {

@@ -2,6 +2,7 @@ package story
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -32,8 +33,35 @@ var body = (&quoratev1.Event{}).ProtoReflect().Descriptor().Oneofs().ByName("bod
 
 // KindOf returns the kind of an event; it is empty for one of a later version.
 func KindOf(e *quoratev1.Event) Kind {
+	name := e.GetDeed().GetKind()
 	if field := e.ProtoReflect().WhichOneof(body); field != nil {
-		return Kinds[slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == string(field.Name()) })]
+		name = string(field.Name())
+	}
+	if i := slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name }); i >= 0 {
+		return Kinds[i]
 	}
 	return Kind{}
+}
+
+// Resources are what events are about, each once.
+var Resources = func() (resources []string) {
+	for _, kind := range Kinds {
+		if !slices.Contains(resources, kind.Resource) {
+			resources = append(resources, kind.Resource)
+		}
+	}
+	return resources
+}()
+
+// KindsOf returns the names of the kinds that a word stands for: a resource, or one kind.
+func KindsOf(word string) (names []string, err error) {
+	for _, kind := range Kinds {
+		if word == kind.Resource || word == kind.Name {
+			names = append(names, kind.Name)
+		}
+	}
+	if names == nil {
+		return nil, fmt.Errorf("must be one of %s, or a single kind such as %s", strings.Join(Resources, ", "), Kinds[0].Name)
+	}
+	return names, nil
 }

@@ -24,9 +24,16 @@ func (v *Line) tellMaintenance(m *quoratev1.Maintenance) {
 	if m.GetActive() {
 		v.Text, v.Tone = "in maintenance", Off
 	}
-	if m.GetReason() != "" {
-		v.Notes = append(v.Notes, m.GetReason())
+	v.note(m.GetReason())
+}
+
+func (v *Line) tellDrift(d *quoratev1.SourceDrift) {
+	v.Set, v.Tone = d.GetSet(), Warn
+	v.Text = fmt.Sprintf("source %s differs between %s and %s", d.GetSource(), d.GetA(), d.GetB())
+	if d.GetDifferences() == 0 {
+		v.Text, v.Tone = fmt.Sprintf("source %s is the same at %s and %s", d.GetSource(), d.GetA(), d.GetB()), Good
 	}
+	v.note(d.GetExample())
 }
 
 func (v *Line) tellRollout(r *quoratev1.Rollout) {

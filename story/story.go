@@ -1,6 +1,8 @@
 // Package story says what happened in words, the same on the page and in the command line.
 //
-// Who adds a kind of event gives it its words in Tell.
+// It also has the filter of events, which a member applies, and the command line for a member that is too old to.
+//
+// Who adds a kind of event gives it its words in Tell and its set and server in placeOf; who adds a change that people make adds it to deeds.
 package story
 
 import (
@@ -32,15 +34,27 @@ type Line struct {
 	Tone      Tone
 	// Notes are free text that goes with it.
 	Notes []string
+	// By is who asked for it, empty where servers or the group did it by themselves.
+	By string
+}
+
+// Sentence is what happened, and who did it.
+func (v Line) Sentence() string {
+	if v.By == "" {
+		return v.Text
+	}
+	return v.Text + ", by " + v.By
 }
 
 // Tell tells an event. One that it doesn't know is told by its name alone, so that a new kind is on the list from its first day.
 func Tell(e *quoratev1.Event) Line {
-	v := Line{Kind: KindOf(e), Tone: Unknown}
+	v := Line{Kind: KindOf(e), Tone: Unknown, By: e.GetActor().GetName()}
 	v.Text = v.Kind.Words
 	switch body := e.GetBody().(type) {
+	case nil:
+		v.tellDeed(e.GetDeed())
 	case *quoratev1.Event_TopologyPublished:
-		v.tellPublished(body.TopologyPublished)
+		v.tellPublished(body.TopologyPublished, e.GetDifference())
 	case *quoratev1.Event_GenerationAdopted:
 		v.Server, v.Text = body.GenerationAdopted.GetMember(), fmt.Sprintf("works under generation %d", body.GenerationAdopted.GetGeneration())
 	case *quoratev1.Event_LeaseBegun:
@@ -70,6 +84,8 @@ func Tell(e *quoratev1.Event) Line {
 		v.tellBack(body.MemberBack)
 	case *quoratev1.Event_QuorumBack:
 		v.tellBack(body.QuorumBack)
+	case *quoratev1.Event_SourceDrifted:
+		v.tellDrift(body.SourceDrifted)
 	case *quoratev1.Event_AdapterChanged:
 		v.tellAdapter(body.AdapterChanged)
 	case *quoratev1.Event_DevicesRemoved:

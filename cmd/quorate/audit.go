@@ -14,6 +14,7 @@ import (
 	"quorate/fsm"
 	"quorate/input"
 	quoratev1 "quorate/proto/quorate/v1"
+	"quorate/story"
 )
 
 const (
@@ -31,7 +32,9 @@ func newAudit(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Show or export the audit trail: who did or tried what, when and from where",
-		Long: `Audit shows the newest records that match all filters, oldest first. It needs an administrator.
+		Long: `Audit shows the newest records that match all filters, oldest first. It needs an administrator. It is the record for
+security: every call that changes something, refusals and logins too, by method and address. For what changed, in words and with what the
+servers did by themselves, everybody has "quorate events".
 
 A collector runs it with --jsonl and --after, giving the id of the last record that it has, or 0. If the
 trail has dropped later records meanwhile, it prints what is left, says so, and ends with exit code 3.`,
@@ -45,7 +48,7 @@ trail has dropped later records meanwhile, it prints what is left, says so, and 
 	flags.StringVar(&request.Result, "result", "", "only this `RESULT`: accepted, refused, failed or unknown")
 	flags.StringVar(&request.Member, "member", "", "only what came through this `MEMBER`")
 	flags.StringVar(&request.Class, "class", "", "only this `CLASS`: changes, partitions, writes, routine, instances, refusals or strangers")
-	flags.StringVar(&since, "since", "", "only from this `TIME` on: 2026-03-01, 2026-03-01T06:00:00Z, or 24h for so long ago")
+	flags.StringVar(&since, "since", "", "only from this `TIME` on: 24h for so long ago, 22:00, 2026-03-01 or 2026-03-01T06:00:00Z")
 	flags.StringVar(&until, "until", "", "only before this `TIME`")
 	flags.Uint64Var(&request.After, "after", 0, "the records that follow the one with this `ID`, in place of the newest")
 	flags.UintVar(&limit, "limit", 0, "at most `N` records, 0 for all (default: 50, and all with --after or --jsonl)")
@@ -86,20 +89,16 @@ trail has dropped later records meanwhile, it prints what is left, says so, and 
 	return cmd
 }
 
-// parseAuditTime reads a date in the local zone, a time of RFC 3339, or how long ago it was.
+// parseAuditTime reads the time of a flag, if it was given.
 func parseAuditTime(flag, text string, now time.Time) (*timestamppb.Timestamp, error) {
 	if text == "" {
 		return nil, nil
 	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return timestamppb.New(now.Add(-ago)), nil
+	t, err := story.ParseTime(text, now)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w, got %q", flag, err, input.Clip(text, input.MaxQuoted))
 	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return timestamppb.New(t), nil
-		}
-	}
-	return nil, fmt.Errorf("%s: must be like 2026-03-01, 2026-03-01T06:00:00Z or 24h, got %q", flag, input.Clip(text, input.MaxQuoted))
+	return timestamppb.New(t), nil
 }
 
 // listAudit reads up to limit records, or all for 0, and returns them oldest first.

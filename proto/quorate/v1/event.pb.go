@@ -36,6 +36,10 @@ type Event struct {
 	Actor       *Actor                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`
 	// The generation that was current after the change.
 	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	// What a publish changed. Only in a list with recall, and while both generations are kept whole; the generation then comes without its topology.
+	Difference *TopologyDifference `protobuf:"bytes,8,opt,name=difference,proto3" json:"difference,omitempty"`
+	// In place of a body, where the change is known from the audit trail. Only in a list with recall.
+	Deed *Deed `protobuf:"bytes,9,opt,name=deed,proto3" json:"deed,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Event_TopologyPublished
@@ -145,6 +149,20 @@ func (x *Event) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Event) GetDifference() *TopologyDifference {
+	if x != nil {
+		return x.Difference
+	}
+	return nil
+}
+
+func (x *Event) GetDeed() *Deed {
+	if x != nil {
+		return x.Deed
+	}
+	return nil
 }
 
 func (x *Event) GetBody() isEvent_Body {
@@ -537,6 +555,123 @@ func (*Event_MemberBack) isEvent_Body() {}
 
 func (*Event_QuorumBack) isEvent_Body() {}
 
+// TopologyDifference is what a generation changed of the one before.
+type TopologyDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In a list of one set, those of that set.
+	Changes       []*TopologyChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopologyDifference) Reset() {
+	*x = TopologyDifference{}
+	mi := &file_quorate_v1_event_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopologyDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopologyDifference) ProtoMessage() {}
+
+func (x *TopologyDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_event_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopologyDifference.ProtoReflect.Descriptor instead.
+func (*TopologyDifference) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TopologyDifference) GetChanges() []*TopologyChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// Deed is what the audit trail keeps of a change that was accepted. Its event has no cluster time and no generation, and a sequence that only orders it.
+type Deed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of event that it is listed as.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// These are as in the AuditRecord.
+	Method        string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	Object        string `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deed) Reset() {
+	*x = Deed{}
+	mi := &file_quorate_v1_event_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deed) ProtoMessage() {}
+
+func (x *Deed) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_event_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deed.ProtoReflect.Descriptor instead.
+func (*Deed) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Deed) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Deed) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Deed) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *Deed) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // MemberChange says that a member joined, left, or changed its addresses or suffrage.
 type MemberChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -549,7 +684,7 @@ type MemberChange struct {
 
 func (x *MemberChange) Reset() {
 	*x = MemberChange{}
-	mi := &file_quorate_v1_event_proto_msgTypes[1]
+	mi := &file_quorate_v1_event_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +696,7 @@ func (x *MemberChange) String() string {
 func (*MemberChange) ProtoMessage() {}
 
 func (x *MemberChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[1]
+	mi := &file_quorate_v1_event_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +709,7 @@ func (x *MemberChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChange.ProtoReflect.Descriptor instead.
 func (*MemberChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MemberChange) GetId() string {
@@ -602,7 +737,7 @@ type GenerationAdopted struct {
 
 func (x *GenerationAdopted) Reset() {
 	*x = GenerationAdopted{}
-	mi := &file_quorate_v1_event_proto_msgTypes[2]
+	mi := &file_quorate_v1_event_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +749,7 @@ func (x *GenerationAdopted) String() string {
 func (*GenerationAdopted) ProtoMessage() {}
 
 func (x *GenerationAdopted) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[2]
+	mi := &file_quorate_v1_event_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +762,7 @@ func (x *GenerationAdopted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerationAdopted.ProtoReflect.Descriptor instead.
 func (*GenerationAdopted) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GenerationAdopted) GetMember() string {
@@ -658,7 +793,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_quorate_v1_event_proto_msgTypes[3]
+	mi := &file_quorate_v1_event_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +805,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[3]
+	mi := &file_quorate_v1_event_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +818,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WatchEventsRequest) GetFromRevision() uint64 {
@@ -718,7 +853,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_quorate_v1_event_proto_msgTypes[4]
+	mi := &file_quorate_v1_event_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +865,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[4]
+	mi := &file_quorate_v1_event_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +878,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WatchEventsResponse) GetHeader() *ResponseHeader {
@@ -776,14 +911,27 @@ type ListEventsRequest struct {
 	// Only events that concern this server, or the member that runs it.
 	Server string `protobuf:"bytes,7,opt,name=server,proto3" json:"server,omitempty"`
 	// Only events of this partition, and of those that were created with it that alone.
-	Partition     string `protobuf:"bytes,8,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition string `protobuf:"bytes,8,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Draw on the generations and the audit trail too: a publish has its difference and concerns only the sets and servers that it changed, and before
+	// known_from the list goes on with publishes and deeds. A member whose answer has no horizon ignores this field and those below.
+	Recall bool `protobuf:"varint,9,opt,name=recall,proto3" json:"recall,omitempty"`
+	// Only what was asked for under this name, in any case of letters, without the steps of roll-outs that followed from it.
+	Actor string `protobuf:"bytes,10,opt,name=actor,proto3" json:"actor,omitempty"`
+	// The same for all people: nothing that servers, adapters and instances do by themselves, and no reports of progress.
+	ByPeople bool `protobuf:"varint,11,opt,name=by_people,json=byPeople,proto3" json:"by_people,omitempty"`
+	// Only events of this time or later.
+	Since *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=since,proto3" json:"since,omitempty"`
+	// Only events of an earlier time.
+	Until *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=until,proto3" json:"until,omitempty"`
+	// Only events of this revision and later ones.
+	FromRevision  uint64 `protobuf:"varint,14,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_quorate_v1_event_proto_msgTypes[5]
+	mi := &file_quorate_v1_event_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +943,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[5]
+	mi := &file_quorate_v1_event_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +956,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListEventsRequest) GetRead() *ReadOptions {
@@ -867,6 +1015,48 @@ func (x *ListEventsRequest) GetPartition() string {
 	return ""
 }
 
+func (x *ListEventsRequest) GetRecall() bool {
+	if x != nil {
+		return x.Recall
+	}
+	return false
+}
+
+func (x *ListEventsRequest) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetByPeople() bool {
+	if x != nil {
+		return x.ByPeople
+	}
+	return false
+}
+
+func (x *ListEventsRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetFromRevision() uint64 {
+	if x != nil {
+		return x.FromRevision
+	}
+	return 0
+}
+
 type ListEventsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -875,14 +1065,16 @@ type ListEventsResponse struct {
 	// There are no older events that match.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The member knows every event of this revision and later ones, and none before.
-	KnownFrom     uint64 `protobuf:"varint,4,opt,name=known_from,json=knownFrom,proto3" json:"known_from,omitempty"`
+	KnownFrom uint64 `protobuf:"varint,4,opt,name=known_from,json=knownFrom,proto3" json:"known_from,omitempty"`
+	// Only with recall.
+	Horizon       *EventHorizon `protobuf:"bytes,5,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_quorate_v1_event_proto_msgTypes[6]
+	mi := &file_quorate_v1_event_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1086,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_event_proto_msgTypes[6]
+	mi := &file_quorate_v1_event_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1099,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_event_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListEventsResponse) GetHeader() *ResponseHeader {
@@ -938,12 +1130,92 @@ func (x *ListEventsResponse) GetKnownFrom() uint64 {
 	return 0
 }
 
+func (x *ListEventsResponse) GetHorizon() *EventHorizon {
+	if x != nil {
+		return x.Horizon
+	}
+	return nil
+}
+
+// EventHorizon says from when a list is complete. It is empty where that is since the group began.
+type EventHorizon struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Every event is known from this time on.
+	Everything *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=everything,proto3" json:"everything,omitempty"`
+	// Publishes and changes by people are, but for the two below. It is no later than everything.
+	Changes *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`
+	// Placements, migrations and deletions of partitions, where that is later than changes.
+	Partitions *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// New partitions, pins and changes of devices, where that is later than changes.
+	Routine       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=routine,proto3" json:"routine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventHorizon) Reset() {
+	*x = EventHorizon{}
+	mi := &file_quorate_v1_event_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventHorizon) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventHorizon) ProtoMessage() {}
+
+func (x *EventHorizon) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_event_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventHorizon.ProtoReflect.Descriptor instead.
+func (*EventHorizon) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_event_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *EventHorizon) GetEverything() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Everything
+	}
+	return nil
+}
+
+func (x *EventHorizon) GetChanges() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *EventHorizon) GetPartitions() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *EventHorizon) GetRoutine() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Routine
+	}
+	return nil
+}
+
 var File_quorate_v1_event_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xc4\x0f\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xaa\x10\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -954,7 +1226,11 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x05actor\x18\x06 \x01(\v2\x11.quorate.v1.ActorR\x05actor\x12\x1e\n" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
-	"generation\x12G\n" +
+	"generation\x12>\n" +
+	"\n" +
+	"difference\x18\b \x01(\v2\x1e.quorate.v1.TopologyDifferenceR\n" +
+	"difference\x12$\n" +
+	"\x04deed\x18\t \x01(\v2\x10.quorate.v1.DeedR\x04deed\x12G\n" +
 	"\x12topology_published\x18\n" +
 	" \x01(\v2\x16.quorate.v1.GenerationH\x00R\x11topologyPublished\x129\n" +
 	"\vlease_begun\x18\v \x01(\v2\x16.quorate.v1.ApplyLeaseH\x00R\n" +
@@ -986,7 +1262,14 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"memberBack\x126\n" +
 	"\vquorum_back\x18f \x01(\v2\x13.quorate.v1.SilenceH\x00R\n" +
 	"quorumBackB\x06\n" +
-	"\x04body\"6\n" +
+	"\x04body\"J\n" +
+	"\x12TopologyDifference\x124\n" +
+	"\achanges\x18\x01 \x03(\v2\x1a.quorate.v1.TopologyChangeR\achanges\"b\n" +
+	"\x04Deed\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
+	"\x06object\x18\x03 \x01(\tR\x06object\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"6\n" +
 	"\fMemberChange\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\tR\x06change\"K\n" +
@@ -1003,7 +1286,7 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"partitions\"t\n" +
 	"\x13WatchEventsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12)\n" +
-	"\x06events\x18\x02 \x03(\v2\x11.quorate.v1.EventR\x06events\"\xd3\x02\n" +
+	"\x06events\x18\x02 \x03(\v2\x11.quorate.v1.EventR\x06events\"\xb1\x04\n" +
 	"\x11ListEventsRequest\x12+\n" +
 	"\x04read\x18\x01 \x01(\v2\x17.quorate.v1.ReadOptionsR\x04read\x12'\n" +
 	"\x0fbefore_revision\x18\x02 \x01(\x04R\x0ebeforeRevision\x12'\n" +
@@ -1012,13 +1295,30 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\x05kinds\x18\x05 \x03(\tB\b\xbaH\x05\x92\x01\x02\x10 R\x05kinds\x12\x19\n" +
 	"\x03set\x18\x06 \x01(\tB\a\xbaH\x04r\x02\x18@R\x03set\x12\x1f\n" +
 	"\x06server\x18\a \x01(\tB\a\xbaH\x04r\x02\x18@R\x06server\x12C\n" +
-	"\tpartition\x18\b \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\tpartition\"\xae\x01\n" +
+	"\tpartition\x18\b \x01(\tB%\xbaH\"r 2\x1e^([a-z0-9][a-z0-9._-]{0,63})?$R\tpartition\x12\x16\n" +
+	"\x06recall\x18\t \x01(\bR\x06recall\x12\x1e\n" +
+	"\x05actor\x18\n" +
+	" \x01(\tB\b\xbaH\x05r\x03(\x80\x02R\x05actor\x12\x1b\n" +
+	"\tby_people\x18\v \x01(\bR\bbyPeople\x120\n" +
+	"\x05since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12#\n" +
+	"\rfrom_revision\x18\x0e \x01(\x04R\ffromRevision\"\xe2\x01\n" +
 	"\x12ListEventsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.quorate.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x06events\x18\x02 \x03(\v2\x11.quorate.v1.EventR\x06events\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12\x1d\n" +
 	"\n" +
-	"known_from\x18\x04 \x01(\x04R\tknownFrom2\xbf\x01\n" +
+	"known_from\x18\x04 \x01(\x04R\tknownFrom\x122\n" +
+	"\ahorizon\x18\x05 \x01(\v2\x18.quorate.v1.EventHorizonR\ahorizon\"\xf2\x01\n" +
+	"\fEventHorizon\x12:\n" +
+	"\n" +
+	"everything\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"everything\x124\n" +
+	"\achanges\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\achanges\x12:\n" +
+	"\n" +
+	"partitions\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"partitions\x124\n" +
+	"\aroutine\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aroutine2\xbf\x01\n" +
 	"\fEventService\x12Z\n" +
 	"\vWatchEvents\x12\x1e.quorate.v1.WatchEventsRequest\x1a\x1f.quorate.v1.WatchEventsResponse\"\b\x8a\xb5\x18\x04\b\x01\x18\x010\x01\x12S\n" +
 	"\n" +
@@ -1036,82 +1336,96 @@ func file_quorate_v1_event_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_event_proto_rawDescData
 }
 
-var file_quorate_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_quorate_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_quorate_v1_event_proto_goTypes = []any{
 	(*Event)(nil),                 // 0: quorate.v1.Event
-	(*MemberChange)(nil),          // 1: quorate.v1.MemberChange
-	(*GenerationAdopted)(nil),     // 2: quorate.v1.GenerationAdopted
-	(*WatchEventsRequest)(nil),    // 3: quorate.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),   // 4: quorate.v1.WatchEventsResponse
-	(*ListEventsRequest)(nil),     // 5: quorate.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),    // 6: quorate.v1.ListEventsResponse
-	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*Actor)(nil),                 // 9: quorate.v1.Actor
-	(*Generation)(nil),            // 10: quorate.v1.Generation
-	(*ApplyLease)(nil),            // 11: quorate.v1.ApplyLease
-	(*Maintenance)(nil),           // 12: quorate.v1.Maintenance
-	(*Rollout)(nil),               // 13: quorate.v1.Rollout
-	(*Serving)(nil),               // 14: quorate.v1.Serving
-	(*LevelChange)(nil),           // 15: quorate.v1.LevelChange
-	(*PartitionsCreated)(nil),     // 16: quorate.v1.PartitionsCreated
-	(*PartitionChange)(nil),       // 17: quorate.v1.PartitionChange
-	(*PartitionSettings)(nil),     // 18: quorate.v1.PartitionSettings
-	(*InstanceChange)(nil),        // 19: quorate.v1.InstanceChange
-	(*AdapterChange)(nil),         // 20: quorate.v1.AdapterChange
-	(*DevicesRemoved)(nil),        // 21: quorate.v1.DevicesRemoved
-	(*OriginChange)(nil),          // 22: quorate.v1.OriginChange
-	(*Pin)(nil),                   // 23: quorate.v1.Pin
-	(*TrustChange)(nil),           // 24: quorate.v1.TrustChange
-	(*SourceDrift)(nil),           // 25: quorate.v1.SourceDrift
-	(*AccessChange)(nil),          // 26: quorate.v1.AccessChange
-	(*Silence)(nil),               // 27: quorate.v1.Silence
-	(*ResponseHeader)(nil),        // 28: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 29: quorate.v1.ReadOptions
+	(*TopologyDifference)(nil),    // 1: quorate.v1.TopologyDifference
+	(*Deed)(nil),                  // 2: quorate.v1.Deed
+	(*MemberChange)(nil),          // 3: quorate.v1.MemberChange
+	(*GenerationAdopted)(nil),     // 4: quorate.v1.GenerationAdopted
+	(*WatchEventsRequest)(nil),    // 5: quorate.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),   // 6: quorate.v1.WatchEventsResponse
+	(*ListEventsRequest)(nil),     // 7: quorate.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),    // 8: quorate.v1.ListEventsResponse
+	(*EventHorizon)(nil),          // 9: quorate.v1.EventHorizon
+	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Actor)(nil),                 // 12: quorate.v1.Actor
+	(*Generation)(nil),            // 13: quorate.v1.Generation
+	(*ApplyLease)(nil),            // 14: quorate.v1.ApplyLease
+	(*Maintenance)(nil),           // 15: quorate.v1.Maintenance
+	(*Rollout)(nil),               // 16: quorate.v1.Rollout
+	(*Serving)(nil),               // 17: quorate.v1.Serving
+	(*LevelChange)(nil),           // 18: quorate.v1.LevelChange
+	(*PartitionsCreated)(nil),     // 19: quorate.v1.PartitionsCreated
+	(*PartitionChange)(nil),       // 20: quorate.v1.PartitionChange
+	(*PartitionSettings)(nil),     // 21: quorate.v1.PartitionSettings
+	(*InstanceChange)(nil),        // 22: quorate.v1.InstanceChange
+	(*AdapterChange)(nil),         // 23: quorate.v1.AdapterChange
+	(*DevicesRemoved)(nil),        // 24: quorate.v1.DevicesRemoved
+	(*OriginChange)(nil),          // 25: quorate.v1.OriginChange
+	(*Pin)(nil),                   // 26: quorate.v1.Pin
+	(*TrustChange)(nil),           // 27: quorate.v1.TrustChange
+	(*SourceDrift)(nil),           // 28: quorate.v1.SourceDrift
+	(*AccessChange)(nil),          // 29: quorate.v1.AccessChange
+	(*Silence)(nil),               // 30: quorate.v1.Silence
+	(*TopologyChange)(nil),        // 31: quorate.v1.TopologyChange
+	(*ResponseHeader)(nil),        // 32: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 33: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
-	7,  // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
-	8,  // 1: quorate.v1.Event.wall_time:type_name -> google.protobuf.Timestamp
-	9,  // 2: quorate.v1.Event.actor:type_name -> quorate.v1.Actor
-	10, // 3: quorate.v1.Event.topology_published:type_name -> quorate.v1.Generation
-	11, // 4: quorate.v1.Event.lease_begun:type_name -> quorate.v1.ApplyLease
-	11, // 5: quorate.v1.Event.lease_ended:type_name -> quorate.v1.ApplyLease
-	11, // 6: quorate.v1.Event.lease_abandoned:type_name -> quorate.v1.ApplyLease
-	12, // 7: quorate.v1.Event.maintenance_changed:type_name -> quorate.v1.Maintenance
-	1,  // 8: quorate.v1.Event.member_changed:type_name -> quorate.v1.MemberChange
-	2,  // 9: quorate.v1.Event.generation_adopted:type_name -> quorate.v1.GenerationAdopted
-	13, // 10: quorate.v1.Event.rollout_changed:type_name -> quorate.v1.Rollout
-	14, // 11: quorate.v1.Event.serving_assigned:type_name -> quorate.v1.Serving
-	14, // 12: quorate.v1.Event.serving_released:type_name -> quorate.v1.Serving
-	15, // 13: quorate.v1.Event.level_changed:type_name -> quorate.v1.LevelChange
-	16, // 14: quorate.v1.Event.partitions_created:type_name -> quorate.v1.PartitionsCreated
-	17, // 15: quorate.v1.Event.partition_changed:type_name -> quorate.v1.PartitionChange
-	18, // 16: quorate.v1.Event.partition_settings_changed:type_name -> quorate.v1.PartitionSettings
-	19, // 17: quorate.v1.Event.instance_changed:type_name -> quorate.v1.InstanceChange
-	20, // 18: quorate.v1.Event.adapter_changed:type_name -> quorate.v1.AdapterChange
-	21, // 19: quorate.v1.Event.devices_removed:type_name -> quorate.v1.DevicesRemoved
-	22, // 20: quorate.v1.Event.origin_changed:type_name -> quorate.v1.OriginChange
-	23, // 21: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
-	24, // 22: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
-	25, // 23: quorate.v1.Event.source_drifted:type_name -> quorate.v1.SourceDrift
-	26, // 24: quorate.v1.Event.access_changed:type_name -> quorate.v1.AccessChange
-	27, // 25: quorate.v1.Event.member_silent:type_name -> quorate.v1.Silence
-	27, // 26: quorate.v1.Event.member_back:type_name -> quorate.v1.Silence
-	27, // 27: quorate.v1.Event.quorum_back:type_name -> quorate.v1.Silence
-	28, // 28: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 29: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	29, // 30: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	28, // 31: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 32: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	3,  // 33: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	5,  // 34: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	4,  // 35: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	6,  // 36: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	35, // [35:37] is the sub-list for method output_type
-	33, // [33:35] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	10, // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
+	11, // 1: quorate.v1.Event.wall_time:type_name -> google.protobuf.Timestamp
+	12, // 2: quorate.v1.Event.actor:type_name -> quorate.v1.Actor
+	1,  // 3: quorate.v1.Event.difference:type_name -> quorate.v1.TopologyDifference
+	2,  // 4: quorate.v1.Event.deed:type_name -> quorate.v1.Deed
+	13, // 5: quorate.v1.Event.topology_published:type_name -> quorate.v1.Generation
+	14, // 6: quorate.v1.Event.lease_begun:type_name -> quorate.v1.ApplyLease
+	14, // 7: quorate.v1.Event.lease_ended:type_name -> quorate.v1.ApplyLease
+	14, // 8: quorate.v1.Event.lease_abandoned:type_name -> quorate.v1.ApplyLease
+	15, // 9: quorate.v1.Event.maintenance_changed:type_name -> quorate.v1.Maintenance
+	3,  // 10: quorate.v1.Event.member_changed:type_name -> quorate.v1.MemberChange
+	4,  // 11: quorate.v1.Event.generation_adopted:type_name -> quorate.v1.GenerationAdopted
+	16, // 12: quorate.v1.Event.rollout_changed:type_name -> quorate.v1.Rollout
+	17, // 13: quorate.v1.Event.serving_assigned:type_name -> quorate.v1.Serving
+	17, // 14: quorate.v1.Event.serving_released:type_name -> quorate.v1.Serving
+	18, // 15: quorate.v1.Event.level_changed:type_name -> quorate.v1.LevelChange
+	19, // 16: quorate.v1.Event.partitions_created:type_name -> quorate.v1.PartitionsCreated
+	20, // 17: quorate.v1.Event.partition_changed:type_name -> quorate.v1.PartitionChange
+	21, // 18: quorate.v1.Event.partition_settings_changed:type_name -> quorate.v1.PartitionSettings
+	22, // 19: quorate.v1.Event.instance_changed:type_name -> quorate.v1.InstanceChange
+	23, // 20: quorate.v1.Event.adapter_changed:type_name -> quorate.v1.AdapterChange
+	24, // 21: quorate.v1.Event.devices_removed:type_name -> quorate.v1.DevicesRemoved
+	25, // 22: quorate.v1.Event.origin_changed:type_name -> quorate.v1.OriginChange
+	26, // 23: quorate.v1.Event.pin_changed:type_name -> quorate.v1.Pin
+	27, // 24: quorate.v1.Event.trust_changed:type_name -> quorate.v1.TrustChange
+	28, // 25: quorate.v1.Event.source_drifted:type_name -> quorate.v1.SourceDrift
+	29, // 26: quorate.v1.Event.access_changed:type_name -> quorate.v1.AccessChange
+	30, // 27: quorate.v1.Event.member_silent:type_name -> quorate.v1.Silence
+	30, // 28: quorate.v1.Event.member_back:type_name -> quorate.v1.Silence
+	30, // 29: quorate.v1.Event.quorum_back:type_name -> quorate.v1.Silence
+	31, // 30: quorate.v1.TopologyDifference.changes:type_name -> quorate.v1.TopologyChange
+	32, // 31: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 32: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	33, // 33: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 34: quorate.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	11, // 35: quorate.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	32, // 36: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 37: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	9,  // 38: quorate.v1.ListEventsResponse.horizon:type_name -> quorate.v1.EventHorizon
+	11, // 39: quorate.v1.EventHorizon.everything:type_name -> google.protobuf.Timestamp
+	11, // 40: quorate.v1.EventHorizon.changes:type_name -> google.protobuf.Timestamp
+	11, // 41: quorate.v1.EventHorizon.partitions:type_name -> google.protobuf.Timestamp
+	11, // 42: quorate.v1.EventHorizon.routine:type_name -> google.protobuf.Timestamp
+	5,  // 43: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	7,  // 44: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	6,  // 45: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	8,  // 46: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	45, // [45:47] is the sub-list for method output_type
+	43, // [43:45] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1169,7 +1483,7 @@ func file_quorate_v1_event_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_event_proto_rawDesc), len(file_quorate_v1_event_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

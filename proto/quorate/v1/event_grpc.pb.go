@@ -33,7 +33,7 @@ type EventServiceClient interface {
 	// OUT_OF_RANGE, reason COMPACTED, and the revision to list from in the details.
 	WatchEvents(ctx context.Context, in *WatchEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEventsResponse], error)
 	// ListEvents returns what happened, newest first, as far back as the asked member's memory reaches: its last 16384 events at most, and none from before
-	// it last took over a snapshot.
+	// it last took over a snapshot. With recall it goes on with what the generations and the audit trail keep.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 }
 
@@ -84,7 +84,7 @@ type EventServiceServer interface {
 	// OUT_OF_RANGE, reason COMPACTED, and the revision to list from in the details.
 	WatchEvents(*WatchEventsRequest, grpc.ServerStreamingServer[WatchEventsResponse]) error
 	// ListEvents returns what happened, newest first, as far back as the asked member's memory reaches: its last 16384 events at most, and none from before
-	// it last took over a snapshot.
+	// it last took over a snapshot. With recall it goes on with what the generations and the audit trail keep.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	mustEmbedUnimplementedEventServiceServer()
 }
