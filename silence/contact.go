@@ -7,6 +7,9 @@ import (
 	"os"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"quorate/fsm"
 	"quorate/node"
 )
 
@@ -43,8 +46,31 @@ func (r *Recorder) lastContact() (reading time.Duration, ever bool) {
 // needs no sync and can't be half written.
 func (r *Recorder) load() {
 	if info, err := os.Stat(r.file); err == nil {
-		r.note(r.clock.Elapsed() - max(r.clock.Wall().Sub(info.ModTime()), 0))
+		r.loaded = r.clock.Elapsed() - max(r.clock.Wall().Sub(info.ModTime()), 0)
+		r.note(r.loaded)
 	}
+}
+
+// corrected moves a contact that is known from the file alone to the last thing in the history, which
+// a quorum has recorded: the file may be older. Other members' clocks can't move it further than that.
+func (r *Recorder) corrected(contact time.Duration, state *fsm.State) time.Duration {
+	if contact != r.loaded {
+		return contact
+	}
+	var times []*timestamppb.Timestamp
+	for _, c := range state.LevelChanges("", 1) {
+		times = append(times, c.GetAt())
+	}
+	for _, m := range state.Members() {
+		for _, s := range state.Silences(1, m.GetId()) {
+			times = append(times, s.GetSince(), s.GetUntil())
+		}
+	}
+	var later time.Duration
+	for _, t := range times {
+		later = max(later, t.AsTime().Sub(r.wall(contact)))
+	}
+	return contact + min(later, saveInterval)
 }
 
 // keepSaved saves the last contact whenever it has moved on by saveInterval, and when ctx ends.

@@ -37,6 +37,8 @@ type Recorder struct {
 	// contact is the clock's reading at the last contact with a leader, if there ever was one.
 	contact time.Duration
 	ever    bool
+	// loaded is the contact that the file had at the start.
+	loaded time.Duration
 }
 
 // Install adds the leader's duty to a member's configuration, which must have its Clock, Timing and

@@ -212,6 +212,30 @@ func TestTimeWithoutQuorum(t *testing.T) {
 	}
 }
 
+// The file of the last contact is up to 10 s old, and the history knows better.
+func TestTimeWithoutQuorumBeginsAfterWhatWasRecorded(t *testing.T) {
+	for _, wait := range []time.Duration{0, 5 * time.Second} {
+		inGroup(t, "", func(t *testing.T, g *group) {
+			time.Sleep(wait)
+			id := g.followers()[0]
+			g.Kill(id)
+			time.Sleep(3 * time.Second)
+			g.start(id)
+			time.Sleep(time.Second)
+			back := g.only(id).GetUntil().AsTime()
+			for _, id := range g.IDs() {
+				g.Kill(id)
+			}
+			time.Sleep(time.Minute)
+			g.start(g.IDs()...)
+			time.Sleep(5 * time.Second)
+			if lost := g.state().Silences(1, fsm.WholeGroup); len(lost) != 1 || lost[0].GetSince().AsTime().Before(back) {
+				t.Errorf("%s was back at %v, and the group lost its quorum %v", id, back, lost)
+			}
+		})
+	}
+}
+
 func TestNothingIsProposedWhileAMemberIsTooOld(t *testing.T) {
 	inGroup(t, "m1", func(t *testing.T, g *group) {
 		id := slices.DeleteFunc(g.followers(), func(id string) bool { return id == g.old })[0]

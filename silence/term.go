@@ -51,7 +51,7 @@ func (r *Recorder) newTerm(l *node.Leadership) *term {
 	// The others may have gone on without this member. They have then recorded that, if they could.
 	_, away := state.Silent(state.Leader())
 	if ever && !away && state.CommandVersion() >= fsm.AlarmVersion {
-		t.before = contact
+		t.before = min(r.corrected(contact, state), l.Opened())
 	}
 	if l.Opened()-t.before >= r.least {
 		t.loss = &logv1.RecordQuorumLoss{Since: t.stamp(t.before), Until: t.stamp(l.Opened())}

@@ -46,6 +46,7 @@ func TestSilenceHasEntriesAndGaps(t *testing.T) {
 	b.look(1280, "light")
 	b.open(p.url("m3", "/ui/redundancy/line-a"))
 	b.untilLines(true, true)
+	// A line that is long enough to be seen before its gap.
 	b.until(`Date.now() / 1000 - JSON.parse(document.getElementById("levels-data").dataset.levels).servers[1].points.at(-1)[0] > 3`)
 
 	must(p.Kill(p.ctx, "m2"))

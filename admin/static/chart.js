@@ -34,7 +34,8 @@
   const timesOf = ({ servers, gaps, seconds }) => {
     const changes = servers.flatMap((s) => s.points.map((p) => p[0]));
     if (!changes.length) return [];
-    const all = [...changes, ...gaps.flatMap((g) => [g.since, g.until ?? g.since])];
+    // A line ends at its last point, so it needs one just before a gap.
+    const all = [...changes, ...gaps.flatMap((g) => [g.since - 0.001, g.since, g.until ?? g.since])];
     const end = Math.max(now(), ...all), start = Math.max(Math.min(...changes), seconds ? end - seconds : 0);
     return [...new Set([start, ...all.filter((t) => t > start), end])].sort((a, b) => a - b);
   };
@@ -145,9 +146,9 @@
       // A level holds until the next, so the cursor is at the last change before it and not at the nearest.
       cursor: { points: { show: false }, dataIdx: (u, line, nearest, at) => Math.max(u.data[0][nearest] > at ? nearest - 1 : nearest, 0) },
       legend: { live: true, markers: { show: false } },
-      series: [{ label: "Since", value: (u, t) => t == null ? "–" : moment(new Date(t * 1000)) }, ...chart.history.servers.map((s, i) => ({
+      series: [{ label: "Time", value: (u, t) => t == null ? "–" : moment(new Date(t * 1000)) }, ...chart.history.servers.map((s, i) => ({
         label: `${symbol(i)} ${s.id}`, stroke: colour(i), width: 2, dash: dashes[i % dashes.length].map((d) => d * uPlot.pxRatio),
-        paths: uPlot.paths.stepped({ align: 1, alignGaps: 1 }), points: { show: false }, value: (u, drawn, line, index) => told(chart, i, index),
+        paths: uPlot.paths.stepped({ align: 1 }), points: { show: false }, value: (u, drawn, line, index) => told(chart, i, index),
       }))],
     }, dataOf(chart), host);
   };
