@@ -20,6 +20,8 @@ func stamp(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMi
 func (b *tab) click(selector string) {
 	b.t.Helper()
 	b.clicks = append(b.clicks, selector)
+	// The click before may have led to another page: chromedp fails on a document that goes away while it searches.
+	b.until(fmt.Sprintf(`document.readyState === "complete" && document.querySelector(%q)`, selector))
 	b.do(chromedp.Click(chromedp.CSS(selector), chromedp.NodeVisible))
 }
 
