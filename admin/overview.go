@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 
-	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -19,17 +18,12 @@ type setView struct {
 	ID, Mode, Policies, Path string
 	Rollout                  *rolloutView
 	Servers                  []serverView
-	// Verdict is nil where all sets have theirs at the top of the page.
-	Verdict *verdictView
 }
 
 func newSetView(o *quoratev1.GetOverviewResponse, set *quoratev1.RedundantSet, r *reader) setView {
 	v := setView{
 		ID: set.GetId(), Mode: set.GetMode(), Policies: policiesText(set.GetPolicies()), Path: setPath(set.GetId()),
 		Rollout: newRolloutView(rolloutOf(o, set.GetId())),
-	}
-	if len(o.GetGeneration().GetTopology().GetSets()) > advice.MaxForemost {
-		v.Verdict = new(newVerdictView(advice.VerdictOf(o, set, r.now), r.now))
 	}
 	for _, server := range set.GetServers() {
 		v.Servers = append(v.Servers, newServerView(o, set, server, r.now))

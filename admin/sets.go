@@ -6,8 +6,9 @@ import (
 )
 
 const (
-	// setCards is the most sets that are shown as cards, with all about each server. More are rows of a table.
-	setCards = 4
+	// setCards is the most sets that are shown as cards, with all about each server. More are rows of a table, each with the
+	// verdict for which the top of the page has no room.
+	setCards = advice.MaxForemost
 	// firstSets is how many rows the first page has, and listedSets a page of the section.
 	firstSets, listedSets = 5, 25
 )
@@ -20,7 +21,7 @@ type setTable struct {
 
 type setRow struct {
 	setView
-	Says advice.Verdict
+	Verdict verdictView
 }
 
 // setListing searches sets by their ids, and by those and the endpoints of their servers.
@@ -62,7 +63,7 @@ func setParts(o *quoratev1.GetOverviewResponse, r *reader, size int) (parts []pa
 	}
 	table := setTable{listed: long}
 	for _, set := range sets {
-		table.Rows = append(table.Rows, setRow{newSetView(o, set, r), advice.VerdictOf(o, set, r.now)})
+		table.Rows = append(table.Rows, setRow{newSetView(o, set, r), newVerdictView(advice.VerdictOf(o, set, r.now), r.now)})
 	}
 	return []part{{template: "listing.search", data: long}, {template: "sets.table", data: table}}, nil
 }
