@@ -12,7 +12,7 @@ BROKERS := outbox/brokers
 ETCD    := bench/etcd/server
 S3      := origins/testbed/versitygw
 
-.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-origins bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page clean help
+.PHONY: build dev test race lint generate check-generate baseline fuzz bench-backup bench-commit bench-devices bench-etcd bench-opcua bench-origins bench-failover bench-siege chaos chaos-short chaos-mutants test-interop bench-page chromium mosquitto lab-tools gcc vendor-page picture clean help
 
 help: ## Show this list.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | column -t -s "$$(printf '\t')"
@@ -79,6 +79,9 @@ lab-tools:
 # The race detector needs cgo.
 gcc:
 	@.ci/need gcc:build-essential
+
+picture: chromium ## Take the README's picture of the page, from the demo on its usual ports.
+	$(GO) test -count 1 ./$(BROWSER) -run TestPicture -picture $(CURDIR)/docs/page.png
 
 # The page's files of others are kept in the repository, so that building needs no npm; a test compares them with their packages.
 vendor-page: $(BROWSER)/node_modules/.installed ## Copy what the web page is made of that others wrote.
@@ -168,8 +171,8 @@ bench-siege: build ## Attack a group in every way, and measure what others feel 
 bench-failover: build ## From a publish or a kill to what clients notice: levels, swaps and fail-overs of three processes.
 	$(GO) run ./bench/failover -quorate $(BIN)/quorate $(ARGS)
 
-bench-page: chromium $(BROWSER)/node_modules/.installed ## From a change of level to the open pages of three members. Fails beyond a second.
-	$(GO) test -count 1 -v ./$(BROWSER) -run TestEveryPageShowsAFlipWithinASecond -exact
+bench-page: chromium $(BROWSER)/node_modules/.installed ## From a change of level to the open pages of three members, and from a kill to the page at another. Fails beyond a second.
+	$(GO) test -count 1 -v ./$(BROWSER) -run 'TestEveryPageShowsAFlipWithinASecond|TestAPageOutlivesItsMember' -exact
 
 # As root, on a machine with loop devices, FUSE and TUN. Everything that it makes is inside namespaces of its own, and goes with it.
 chaos: build lab-tools ## Break a group in every way for 10 minutes, and judge what its clients saw. CHAOS_ARGS is passed through: --duration 2m --seed 7.

@@ -53,6 +53,8 @@ type Options struct {
 	BasePort int
 	// Set holds settings for all members, as KEY=VALUE.
 	Set []string
+	// Flags are further ones for `quorate dev`.
+	Flags []string
 	// Log takes what the members print. Nil means that it is dropped.
 	Log io.Writer
 	// Environment is added to that of the members, as NAME=VALUE.
@@ -87,6 +89,7 @@ func Start(ctx context.Context, o Options) (*Group, error) {
 	for _, s := range o.Set {
 		args = append(args, "--set", s)
 	}
+	args = append(args, o.Flags...)
 	g := &Group{options: o, dev: exec.Command(o.Binary, args...), restarted: make(map[string]*exec.Cmd)}
 	g.dev.Stderr, g.dev.Env = o.Log, append(os.Environ(), o.Environment...)
 	// The death of the program that started the group must not leave members behind.
