@@ -210,6 +210,9 @@ func (g *Group) Restart(id string) error {
 	return nil
 }
 
+// DevPID is the process of `quorate dev`, of a group that Start made.
+func (g *Group) DevPID() int { return g.dev.Process.Pid }
+
 // PID returns the process of a member, 0 if it was killed.
 func (g *Group) PID(id string) int {
 	g.mu.Lock()

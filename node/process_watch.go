@@ -10,6 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// maxWatched bounds the liveness connections of a member, or a large group would have one for each pair.
+const maxWatched = 32
+
+// toWatch picks the other members, voters first.
+func toWatch(servers []raft.Server, self string) (others []raft.Server) {
+	for _, voters := range []bool{true, false} {
+		for _, s := range servers {
+			if string(s.ID) != self && (s.Suffrage == raft.Voter) == voters && len(others) < maxWatched {
+				// Without its suffrage: a promotion is no reason to connect anew.
+				others = append(others, raft.Server{ID: s.ID, Address: s.Address})
+			}
+		}
+	}
+	return others
+}
+
 // processEnds holds when the processes of other members were seen to end, by this member's clock. It
 // is for people, and decides nothing.
 type processEnds struct {
@@ -46,7 +62,7 @@ func (e *processEnds) forget(id string) {
 // ProcessesChanged returns a channel that is closed when the process of another member ends or is back.
 func (n *Node) ProcessesChanged() <-chan struct{} { return n.ends.moved.Wait() }
 
-// WatchProcesses holds a liveness connection to each other member until ctx ends, so that the end of a
+// WatchProcesses holds a liveness connection to the other members until ctx ends, so that the end of a
 // process is known at once, and not only to whoever asks it something next.
 func (n *Node) WatchProcesses(ctx context.Context, t *NetTransport) {
 	var watching sync.WaitGroup
@@ -54,11 +70,8 @@ func (n *Node) WatchProcesses(ctx context.Context, t *NetTransport) {
 	watched := make(map[raft.Server]context.CancelFunc)
 	for {
 		var others []raft.Server
-		for _, s := range n.servers() {
-			if string(s.ID) != n.cfg.ID && len(others) < maxPeers && !n.moved() {
-				// A promotion is no reason to connect anew.
-				others = append(others, raft.Server{ID: s.ID, Address: s.Address})
-			}
+		if !n.moved() {
+			others = toWatch(n.servers(), n.cfg.ID)
 		}
 		maps.DeleteFunc(watched, func(s raft.Server, stop context.CancelFunc) bool {
 			left := !slices.Contains(others, s)

@@ -81,6 +81,12 @@ func TestOverviewIsOfOneRevision(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 
+	// What is wrong elsewhere is told on the page of a set too.
+	if c := one.GetConcerns(); len(c.GetOtherRollouts()) != 1 || c.GetOtherRollouts()[0].GetSet() != "line-a" ||
+		len(c.GetOtherMaintenance()) != 1 || c.GetOtherMaintenance()[0].GetServer() != "m1" {
+		t.Errorf("of the other sets: %v", c)
+	}
+
 	_, err = overviews.GetOverview(testContext(t), &quoratev1.GetOverviewRequest{Set: "line-c"})
 	assertRefused(t, err, codes.NotFound, ReasonUnknownSet, "set")
 	_, err = overviews.GetOverview(testContext(t), &quoratev1.GetOverviewRequest{LevelChanges: 2})

@@ -216,6 +216,12 @@ type plant struct {
 
 func startPlant(t *testing.T, settings ...string) *plant {
 	t.Helper()
+	return startPlantWith(t, nil, settings...)
+}
+
+// startPlantWith gives `quorate dev` further flags.
+func startPlantWith(t *testing.T, flags []string, settings ...string) *plant {
+	t.Helper()
 	chromium(t)
 	binary, err := devgroup.Built()
 	if err != nil {
@@ -226,7 +232,7 @@ func startPlant(t *testing.T, settings ...string) *plant {
 	t.Cleanup(cancel)
 	var log devgroup.Output
 	g, err := devgroup.Start(ctx, devgroup.Options{
-		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: base, Log: &log,
+		Binary: binary, Data: filepath.Join(t.TempDir(), "group"), BasePort: base, Log: &log, Flags: flags,
 		Set: append([]string{"redundancy.probeInterval=250ms", "redundancy.recoverDwell=1s", devgroup.SteadyLeader}, settings...),
 	})
 	if err != nil {
