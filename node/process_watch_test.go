@@ -11,7 +11,7 @@ import (
 
 func TestTheEndOfAProcessIsTold(t *testing.T) {
 	a, b := listen(t, nil), listen(t, nil)
-	n := &Node{cfg: Config{Clock: SystemClock()}}
+	n := &Node{cfg: Config{Clock: NewSystemClock()}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -35,7 +35,7 @@ func TestACutoverIsStuckSomeTimeAfterItsBarrier(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	at := func(now time.Time) *quoratev1.Concerns { return concernsOf(h.server.config.Node.Local().State, nil, "", now) }
+	at := func(now time.Time) *quoratev1.Concerns { return concernsOf(h.config.Node.Local().State, nil, "", now) }
 	later := time.Now().Add(2 * time.Hour)
 	if !testkit.Within(testkit.Patience, func() bool { return at(later).GetStuckMigrations() == 2 }) || at(later).GetLongestStuck().GetId() != "p2" {
 		t.Fatalf("long after: %v", at(later))

@@ -57,13 +57,6 @@ func (p *plant) statusSays(code int, texts ...string) {
 	}
 }
 
-func (p *plant) kill(member string) {
-	p.t.Helper()
-	if err := p.Kill(p.ctx, member); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
 func (p *plant) restart(member string) {
 	p.t.Helper()
 	if err := p.Restart(member); err != nil {

@@ -18,7 +18,7 @@ func TestEachAdvisedCommandExists(t *testing.T) {
 		t.Fatal("no command is advised")
 	}
 	for _, line := range advised {
-		cmd, rest, err := ROOT.Find(strings.Fields(line[1]))
+		cmd, rest, err := newRoot(streams{}).Find(strings.Fields(line[1]))
 		if err == nil {
 			err = cmd.ParseFlags(rest)
 		}
