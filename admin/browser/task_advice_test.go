@@ -57,13 +57,6 @@ func (p *plant) statusSays(code int, texts ...string) {
 	}
 }
 
-func (p *plant) restart(member string) {
-	p.t.Helper()
-	if err := p.Restart(member); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
 func TestTaskWhichServerAndWhy(t *testing.T) {
 	p := startPlant(t)
 	atBothSizes(t, func(t *testing.T, b *tab) {
@@ -111,7 +104,7 @@ func TestTaskKillAndRecoveryWithAdvice(t *testing.T) {
 		b.fits()
 		p.statusSays(3, told...)
 
-		p.restart("m1")
+		p.bringBack("m1")
 		b.advises("m1 is Healthy again in ")
 		left := `parseInt(` + verdict + `?.querySelector("[data-until]")?.textContent.slice(3))`
 		b.until(fmt.Sprintf("%s < %d", left, eval[int](b, left)))
@@ -122,8 +115,7 @@ func TestTaskKillAndRecoveryWithAdvice(t *testing.T) {
 		b.quiet()
 	})
 
-	p.kill("m1")
-	p.kill("m2")
+	p.kill("m1", "m2")
 	p.statusSays(3, "line-a: Nobody is Healthy. Clients have no server, because m1 and m2 do not answer m3.", "Start at least one of m1 and m2.")
 }
 
@@ -176,7 +168,7 @@ func (p *plant) killAndRead(b *tab, victim, leader string) time.Duration {
 	if victim == "m1" {
 		b.advises(p.use("m2") + "it stands in and is Healthy (210): the Primary m1 does not answer.")
 	}
-	p.restart(victim)
+	p.bringBack(victim)
 	b.advises(p.use("m1") + "it is the Primary and Healthy (255).")
 	// The demo has a broken origin.
 	b.until(`[...document.querySelectorAll(".troubles > li")].every((e) => e.dataset.kind === "origin-down")`)
