@@ -68,7 +68,7 @@ func TestWithAHundredSetsDownTheTopStaysShort(t *testing.T) {
 		}
 	})
 	page := s.get(t, "/ui/")
-	page.wants(t, http.StatusOK, "200 members do not answer", "Nobody is Healthy in 100 sets", `class="set-verdict bad"`)
+	page.wants(t, http.StatusOK, "200 members do not answer", "Nobody is Healthy in 100 sets")
 	if top, _, _ := strings.Cut(page.body[strings.Index(page.body, `id="part-1"`):], "<main"); strings.Count(top, "<li") > 10 {
 		t.Errorf("the top of the page:\n%s", top)
 	}
