@@ -187,7 +187,7 @@ func (s *Server) render(ctx context.Context, sc screen, r *reader) (rendering, i
 		}
 	}
 	group := newGroupView(s.config.Member, r.group, r.now)
-	all := append([]part{{template: "status", data: group}, {template: "advice", data: newAdviceView(r, sc)}}, parts...)
+	all := append([]part{{template: "status", data: group}, {template: "advice.top", data: newAdviceView(r, sc)}}, parts...)
 	var out rendering
 	for _, p := range all {
 		out.parts = append(out.parts, rendered{cmp.Or(p.key, p.template), string(s.fragment(p.template, p.data))})

@@ -85,7 +85,7 @@ func TestTaskWhichServerAndWhy(t *testing.T) {
 }
 
 func TestTaskKillAndRecoveryWithAdvice(t *testing.T) {
-	p := startPlant(t, "--set", "redundancy.recoverDwell=12s")
+	p := startPlant(t, "redundancy.recoverDwell=12s")
 	atBothSizes(t, func(t *testing.T, b *tab) {
 		p := p.in(t)
 		b.open(p.url("m3", "/ui/"))
@@ -177,7 +177,7 @@ func (p *plant) killAndRead(b *tab, victim, leader string) time.Duration {
 
 // The demo is that of the README: a gateway set with a stand-in, and origins.
 func TestWhateverIsKilledThePageAdvisesWithinASecond(t *testing.T) {
-	p := startPlant(t, "--demo-plant", "--demo-origins")
+	p := startPlantWith(t, []string{"--demo-plant", "--demo-origins"})
 	browser := startBrowser(t)
 	b := newTab(browser, t)
 	for _, c := range []struct{ victim, leader, page string }{
