@@ -125,6 +125,7 @@ var arrows = []struct {
 	{"devices", []string{"proto", "clock", "fsm", "node", "telemetry"}, "the leader's checks of adapters are a duty that is handed to node"},
 	{"silence", []string{"proto", "fsm", "node"}, "recording who stopped answering is a duty that is handed to node"},
 	{"outbox", []string{"proto", "clock", "fsm", "node", "telemetry"}, "delivering changes of devices is a duty that is handed to node"},
+	{"alarms", []string{"proto", "advice", "clock", "fsm", "loopback", "node", "telemetry"}, "telling people of troubles is a duty that is handed to node; what a trouble is, advice says"},
 	{"ncmp", []string{"proto", "pki"}, "it translates NCMP's interfaces into calls of the services"},
 	{"bench/devices", []string{"proto", "devgroup", "bench/process", "client", "fsm"}, "it knows members by their public APIs, and measures the heap of a state in this process"},
 	{"origins", []string{"clock", "proto", "pki", "telemetry", "mutant"}, "the data plane is handed the registry, and knows nothing of node, so that reads need no leader"},
@@ -150,7 +151,7 @@ var arrows = []struct {
 	{"advice", []string{"proto", "clock"}, "it judges an overview, so that the page, the command line and alarms say the same"},
 	{"story", []string{"proto"}, "it words the public API, for the page and the command line alike"},
 	{"input", nil, "it knows what people write, and nothing of what it means"},
-	{"member", []string{"owner", "proto", "loopback", "fsm", "devices", "silence", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
+	{"member", []string{"advice", "alarms", "owner", "proto", "loopback", "fsm", "devices", "silence", "outbox", "ncmp", "origins", "gateway", "input", "leases", "mutant", "node", "redundancy", "opcua", "rpc", "admin", "telemetry", "pki"}, "it wires one member together"},
 	{
 		"cmd", []string{"advice", "glossary", "owner", "story", "proto", "loopback", "client", "fsm", "input", "member", "node", "redundancy", "rpc", "pki", "origins/mount", "gateway/plant", "gateway/guard", "opcua/appcert", "opcua/certstore", "opcua/client", "opcua/failover", "opcua/login", "opcua/server", "opcua/session"},
 		"it is the command line alone: package member wires a member together",

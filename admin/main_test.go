@@ -69,6 +69,7 @@ func newGroup() *group {
 	}
 	maps.Copy(g.answers, originAnswers())
 	maps.Copy(g.answers, sourceAnswers())
+	maps.Copy(g.answers, alarmAnswers())
 	return g
 }
 
@@ -218,7 +219,7 @@ func least(method string) pki.Role {
 	switch {
 	case strings.Contains(method, "TransferLeadership"), strings.Contains(method, "SetPartitionSettings"), method == enableMethod:
 		return pki.RoleAdministrator
-	case method == pinsMethod, method == checkMethod:
+	case method == pinsMethod, method == checkMethod, strings.HasSuffix(method, "TestAlarm"):
 		return pki.RoleOperator
 	case strings.Contains(method, "Publish"), strings.Contains(method, "Resume"), strings.Contains(method, "Rollback"), strings.Contains(method, "SetMaintenance"),
 		strings.Contains(method, "Migration") && strings.HasPrefix(method, "/quorate.v1.PartitionService/") && !strings.Contains(method, "List"):

@@ -20,7 +20,7 @@ import (
 
 // sections are what the page is made of, in the order of its navigation. Who adds one writes its
 // file and its template, and a line here.
-var sections = []section{overviewSection, redundancySection, topologySection, sourceSection, partitionSection, deviceSection, originSection, memberSection, timelineSection}
+var sections = []section{overviewSection, redundancySection, topologySection, sourceSection, partitionSection, deviceSection, originSection, memberSection, alarmSection, timelineSection}
 
 // section is one entry of the navigation.
 type section struct {

@@ -34,6 +34,7 @@ var resources = []resource{
 	revocationResource,
 	auditResource,
 	silenceResource,
+	alarmResource,
 }
 
 // State is the whole replicated state. Only ApplyEntry changes it; it must not be called while another goroutine uses the
@@ -58,6 +59,7 @@ type State struct {
 	namespaces  namespaces
 	revocations Revocations
 	trail       trail
+	alarms      alarms
 }
 
 // New returns the state before the first entry.

@@ -92,7 +92,7 @@ func oneof(m protoreflect.Message, name protoreflect.Name) []string {
 func reasons(t *testing.T) []string {
 	elsewhere := []string{ReasonMemberInTopology, ReasonMemberUnreachable, ReasonTooManyPartitions, ReasonTooManyMigrations,
 		ReasonTooManyAdapters, ReasonTooManyDevices, ReasonTooManyOrigins, ReasonTooManySubtrees, ReasonTooManyPins, ReasonTrustFull,
-		ReasonTooManyRevocations, ReasonTooManyNamespaces}
+		ReasonTooManyRevocations, ReasonTooManyNamespaces, ReasonTooManyAlarms}
 	var found []string
 	collect := func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)

@@ -156,7 +156,7 @@ func (s *Settings) ExposedSecrets() (all []error) {
 	for i, secret := range s.Gateway.Secrets {
 		secrets = append(secrets, ownPath{fmt.Sprintf("gateway.secrets[%d].file", i), secret.File})
 	}
-	for _, secret := range secrets {
+	for _, secret := range append(secrets, s.Alarms.secretFiles()...) {
 		if err := owner.Exposed(secret.path); err != nil {
 			all = append(all, fmt.Errorf("%s: %w", secret.what, err))
 		}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/admin"
+	"quorate/alarms"
 	"quorate/devices"
 	"quorate/gateway"
 	"quorate/gateway/address"
@@ -79,6 +80,9 @@ type Member struct {
 	// audits gathers for the audit trail, until stopAudits.
 	audits     *auditQueue
 	stopAudits func()
+
+	// alarms is set before the node is opened.
+	alarms *alarms.Alarms
 
 	// guard acts for this member when it hangs or has died.
 	guard  *guard.Guard
@@ -159,7 +163,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		return nil, err
 	}
 	p.registerPeerServices(m)
-	if m.node, err = p.openNode(nodeLogger, m.metrics, m.status); err != nil {
+	if m.node, err = p.openNode(nodeLogger, m); err != nil {
 		return nil, err
 	}
 	m.revocations.node.Store(m.node.Node)
@@ -188,7 +192,7 @@ func (p *parts) assemble(nodeLogger *slog.Logger) (*Member, error) {
 		Now: memberClock(s.Clock.WallOffsetFile).Wall, AllowAdapterURL: p.allowed.Check, AllowHealthURL: p.health.Check, Routes: p.routes(m),
 		Files: &rpc.Files{Tree: m.tree, Health: m.relay.Health}, Trust: trustReaders, Sources: m.inspector, Right: manager.Right,
 		Limits: s.API.Limits.runtime(),
-		Trail:  m.audits.add,
+		Trail:  m.audits.add, Alarms: m.alarms,
 	})
 	if err != nil {
 		return nil, err
@@ -333,7 +337,7 @@ func (p *parts) listen(credentials *pki.Credentials) error {
 	return nil
 }
 
-func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status func() *quoratev1.Member) (*leases.Node, error) {
+func (p *parts) openNode(logger *slog.Logger, m *Member) (*leases.Node, error) {
 	s := p.settings
 	timing, err := s.Raft.timing()
 	if err != nil {
@@ -346,14 +350,14 @@ func (p *parts) openNode(logger *slog.Logger, metrics *telemetry.Metrics, status
 	cfg := node.Config{
 		ID: s.Member, DataDir: filepath.Join(s.DataDir, "raft"), LogStore: s.Storage.LogStore, Bootstrap: bootstrap,
 		Limits: node.Limits{SnapshotEntries: uint64(s.Storage.SnapshotEntries)},
-		Timing: timing, Transport: p.raft, Logger: logger, Metrics: metrics, SelfStatus: status,
+		Timing: timing, Transport: p.raft, Logger: logger, Metrics: m.metrics, SelfStatus: m.status,
 		Clock: memberClock(s.Clock.WallOffsetFile),
 		Announce: &logv1.AnnounceMember{
 			GrpcAddress: s.GRPC.Advertise, HttpAddress: s.HTTP.Advertise, OpcuaUrl: s.OPCUA.EndpointURL,
 			Version: p.version, CommandVersion: s.Upgrade.CommandVersion,
 		},
 	}
-	if err := errors.Join(p.addAdapterChecks(&cfg), p.addOutbox(&cfg)); err != nil {
+	if err := errors.Join(p.addAdapterChecks(&cfg), p.addOutbox(&cfg), p.addAlarms(&cfg, m)); err != nil {
 		return nil, err
 	}
 	p.silences = silence.Install(&cfg, filepath.Join(cfg.DataDir, "contact"))
@@ -376,6 +380,7 @@ func (m *Member) status() *quoratev1.Member {
 	}
 	status.Certificates = m.certificates.certificates()
 	status.ApplicationUri, status.HealthUrl = m.applicationURI, m.healthURL
+	status.ToldNoLeader = m.alarms.ToldNoLeader()
 	return status
 }
 

@@ -28,6 +28,7 @@ func (m *Member) start(p *parts) {
 	m.running.Go(func() { m.compareSources(ctx, p.settings.Gateway.CompareInterval) })
 	m.running.Go(func() { m.followAddress(ctx) })
 	m.running.Go(func() { m.mirror.Run(ctx) })
+	m.running.Go(func() { m.alarms.Run(ctx, alarmGroup{m}) })
 	for name, run := range map[string]func() error{
 		"redundancy": func() error { return m.manager.Load().Run(ctx) },
 		"grpc":       func() error { return m.rpc.ServeGRPC(p.grpc) },

@@ -45,6 +45,7 @@ type Settings struct {
 	Redundancy redundancySettings `koanf:"redundancy"`
 	Adapters   adapterSettings    `koanf:"adapters"`
 	Outbox     outboxSettings     `koanf:"outbox"`
+	Alarms     alarmSettings      `koanf:"alarms"`
 	Origins    originSettings     `koanf:"origins"`
 	Gateway    gatewaySettings    `koanf:"gateway"`
 	Log        logSettings        `koanf:"log"`
@@ -169,6 +170,7 @@ func defaultSettings(dev bool) Settings {
 		},
 		Adapters: defaultAdapterSettings(),
 		Outbox:   defaultOutboxSettings(),
+		Alarms:   defaultAlarmSettings(),
 		Origins:  defaultOriginSettings(),
 		Gateway:  gatewaySettings{CompareInterval: defaultCompareInterval, History: defaultHistory},
 		Log:      logSettings{Level: "info", Format: "text"},

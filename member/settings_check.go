@@ -74,6 +74,7 @@ func (s *Settings) check() error {
 	s.checkRedundancy(&f)
 	s.checkAdapters(&f)
 	s.checkOutbox(&f)
+	s.checkAlarms(&f)
 	s.checkOrigins(&f)
 	s.checkGateway(&f)
 	s.Raft.checkTiming(&f)

@@ -207,6 +207,7 @@ func (s *Settings) ownPaths() []ownPath {
 	for i, secret := range s.Gateway.Secrets {
 		named = append(named, ownPath{fmt.Sprintf("gateway.secrets[%d].file", i), secret.File})
 	}
+	named = append(named, s.Alarms.secretFiles()...)
 	named = append(named, ownPath{"the member's environment and memory", "/proc"})
 	var all []ownPath
 	for _, o := range named {

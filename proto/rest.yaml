@@ -83,6 +83,8 @@ http:
     - {selector: quorate.v1.AccessService.RestoreAccess, post: "/v1/access:restore", body: "*"}
     - {selector: quorate.v1.AccessService.ListRevocations, get: /v1/revocations}
     - {selector: quorate.v1.AuditService.ListAuditRecords, get: /v1/audit}
+    - {selector: quorate.v1.AlarmService.ListAlarms, get: /v1/alarms}
+    - {selector: quorate.v1.AlarmService.TestAlarm, post: "/v1/alarms:test", body: "*"}
     - {selector: quorate.v1.FileService.ListFiles, get: /v1/files}
     - {selector: quorate.v1.FileService.StatFile, get: "/v1/files:stat"}
     - {selector: quorate.v1.FileService.WatchFiles, get: "/v1/files:watch"}

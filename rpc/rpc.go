@@ -111,6 +111,8 @@ type Config struct {
 	Trust *TrustReaders
 	// Sources asks the members about their sources. Nil means that SourceService answers Unimplemented.
 	Sources *gateway.Inspector
+	// Alarms is this member's part in alarms. Nil means that it has no receivers.
+	Alarms Alarms
 	// Right is this member's hold on the right to serve. Nil means that it never has it.
 	Right func() redundancy.Right
 	// Routes are further paths of the HTTP port, by their patterns for an http.ServeMux. A handler is

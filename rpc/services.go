@@ -42,6 +42,7 @@ var services = []service{
 	{&quoratev1.AccessService_ServiceDesc, quoratev1.RegisterAccessServiceHandler, func(s *Server) any { return &accessService{server: s} }},
 	{&quoratev1.AuditService_ServiceDesc, quoratev1.RegisterAuditServiceHandler, func(s *Server) any { return &auditService{server: s} }},
 	{&quoratev1.SourceService_ServiceDesc, quoratev1.RegisterSourceServiceHandler, func(s *Server) any { return &sourceService{server: s} }},
+	{&quoratev1.AlarmService_ServiceDesc, quoratev1.RegisterAlarmServiceHandler, func(s *Server) any { return &alarmService{server: s} }},
 }
 
 // methodsOf returns the descriptors of all methods of the services.

@@ -69,6 +69,12 @@ func placeOf(event *quoratev1.Event) (sets, servers []string) {
 		return []string{body.ServingReleased.GetSet()}, []string{body.ServingReleased.GetServer()}
 	case *quoratev1.Event_SourceDrifted:
 		return []string{body.SourceDrifted.GetSet()}, []string{body.SourceDrifted.GetA(), body.SourceDrifted.GetB()}
+	case *quoratev1.Event_AlarmRaised:
+		return []string{body.AlarmRaised.GetCause().GetSet()}, []string{body.AlarmRaised.GetCause().GetServer()}
+	case *quoratev1.Event_AlarmCleared:
+		return []string{body.AlarmCleared.GetCause().GetSet()}, []string{body.AlarmCleared.GetCause().GetServer()}
+	case *quoratev1.Event_AlarmDelivered:
+		return []string{body.AlarmDelivered.GetCause().GetSet()}, []string{body.AlarmDelivered.GetCause().GetServer()}
 	case *quoratev1.Event_LevelChanged:
 		return []string{body.LevelChanged.GetSet()}, []string{body.LevelChanged.GetServer()}
 	}

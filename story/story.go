@@ -98,6 +98,12 @@ func Tell(e *quoratev1.Event) Line {
 		v.tellTrust(body.TrustChanged)
 	case *quoratev1.Event_AccessChanged:
 		v.tellAccess(body.AccessChanged)
+	case *quoratev1.Event_AlarmRaised:
+		v.tellAlarm(body.AlarmRaised)
+	case *quoratev1.Event_AlarmCleared:
+		v.tellAlarm(body.AlarmCleared)
+	case *quoratev1.Event_AlarmDelivered:
+		v.tellDelivered(body.AlarmDelivered)
 	default:
 		v.tellPartitions(e)
 	}

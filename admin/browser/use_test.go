@@ -37,7 +37,7 @@ func (b *tab) focus() string {
 }
 
 // screens are all pages that can be looked at.
-var screens = []string{"/ui/", "/ui/redundancy", "/ui/redundancy/line-a", "/ui/members", "/ui/timeline", "/ui/devices", "/ui/origins", "/ui/sources",
+var screens = []string{"/ui/", "/ui/alarms", "/ui/redundancy", "/ui/redundancy/line-a", "/ui/members", "/ui/timeline", "/ui/devices", "/ui/origins", "/ui/sources",
 	"/ui/topology", "/ui/topology/set/line-a", "/ui/topology/yaml",
 	"/ui/redundancy/line-a/swap", "/ui/redundancy/line-a/maintenance?server=m1&active=true", "/ui/members/transfer?to=m2", "/ui/words", "/ui/nothing"}
 

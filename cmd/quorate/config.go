@@ -28,7 +28,7 @@ func newConfigCheck(o *options) *cobra.Command {
 		Use:   "check FILE",
 		Short: "Check a configuration file as serve would, and start nothing",
 		Long: `Check reads the file, the environment and --set as "quorate serve" does, and reports everything that is wrong, each
-with its key. Then it loads the certificates that the file names, and shows all settings as they take effect, defaults included. It does
+with its key. Then it loads the certificates and the secrets of alarms that the file names, and shows all settings as they take effect, defaults included. It does
 not look at the data directory or the ports.
 The file may be named as for serve too, by --config.`,
 		Args: cobra.MaximumNArgs(1),
@@ -52,6 +52,9 @@ The file may be named as for serve too, by --config.`,
 			return err
 		}
 		if _, err := s.LoadCredentials(); err != nil {
+			return err
+		}
+		if _, err := s.LoadReceivers(); err != nil {
 			return err
 		}
 		for _, exposed := range s.ExposedSecrets() {

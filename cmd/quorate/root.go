@@ -71,7 +71,7 @@ Exit codes: 0 done, 1 local error, 2 refused or failed remotely, 3 precondition 
 		newTopology(o), newApply(o), newLevel(o), newLease(o), newMaintenance(o), newMember(o),
 		newRun(o), newPartition(o), newInstance(o),
 		newAdapter(o), newDevice(o), newOrigin(o), newSource(o),
-		newEvents(o), newAudit(o), newSnapshot(o), newRecover(o),
+		newEvents(o), newAlarm(o), newAudit(o), newSnapshot(o), newRecover(o),
 		newUA(o), newPKI(o), newAccess(o), newConfig(o), newExplain(o), newVersion(o),
 	)
 	explainInHelp(root)

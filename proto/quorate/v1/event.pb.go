@@ -67,6 +67,9 @@ type Event struct {
 	//	*Event_MemberSilent
 	//	*Event_MemberBack
 	//	*Event_QuorumBack
+	//	*Event_AlarmRaised
+	//	*Event_AlarmCleared
+	//	*Event_AlarmDelivered
 	Body          isEvent_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,6 +400,33 @@ func (x *Event) GetQuorumBack() *Silence {
 	return nil
 }
 
+func (x *Event) GetAlarmRaised() *Alarm {
+	if x != nil {
+		if x, ok := x.Body.(*Event_AlarmRaised); ok {
+			return x.AlarmRaised
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetAlarmCleared() *Alarm {
+	if x != nil {
+		if x, ok := x.Body.(*Event_AlarmCleared); ok {
+			return x.AlarmCleared
+		}
+	}
+	return nil
+}
+
+func (x *Event) GetAlarmDelivered() *AlarmDelivered {
+	if x != nil {
+		if x, ok := x.Body.(*Event_AlarmDelivered); ok {
+			return x.AlarmDelivered
+		}
+	}
+	return nil
+}
+
 type isEvent_Body interface {
 	isEvent_Body()
 }
@@ -505,6 +535,19 @@ type Event_QuorumBack struct {
 	QuorumBack *Silence `protobuf:"bytes,102,opt,name=quorum_back,json=quorumBack,proto3,oneof"`
 }
 
+type Event_AlarmRaised struct {
+	// Also when it gets more severe.
+	AlarmRaised *Alarm `protobuf:"bytes,110,opt,name=alarm_raised,json=alarmRaised,proto3,oneof"`
+}
+
+type Event_AlarmCleared struct {
+	AlarmCleared *Alarm `protobuf:"bytes,111,opt,name=alarm_cleared,json=alarmCleared,proto3,oneof"`
+}
+
+type Event_AlarmDelivered struct {
+	AlarmDelivered *AlarmDelivered `protobuf:"bytes,112,opt,name=alarm_delivered,json=alarmDelivered,proto3,oneof"`
+}
+
 func (*Event_TopologyPublished) isEvent_Body() {}
 
 func (*Event_LeaseBegun) isEvent_Body() {}
@@ -554,6 +597,12 @@ func (*Event_MemberSilent) isEvent_Body() {}
 func (*Event_MemberBack) isEvent_Body() {}
 
 func (*Event_QuorumBack) isEvent_Body() {}
+
+func (*Event_AlarmRaised) isEvent_Body() {}
+
+func (*Event_AlarmCleared) isEvent_Body() {}
+
+func (*Event_AlarmDelivered) isEvent_Body() {}
 
 // TopologyDifference is what a generation changed of the one before.
 type TopologyDifference struct {
@@ -1215,7 +1264,7 @@ var File_quorate_v1_event_proto protoreflect.FileDescriptor
 const file_quorate_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/event.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xaa\x10\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/alarm.proto\x1a\x16quorate/v1/apply.proto\x1a\x17quorate/v1/device.proto\x1a\x15quorate/v1/gate.proto\x1a\x17quorate/v1/header.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/origin.proto\x1a quorate/v1/origin_settings.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a\x17quorate/v1/source.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xe3\x11\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\rR\bsequence\x12<\n" +
@@ -1261,7 +1310,10 @@ const file_quorate_v1_event_proto_rawDesc = "" +
 	"\vmember_back\x18e \x01(\v2\x13.quorate.v1.SilenceH\x00R\n" +
 	"memberBack\x126\n" +
 	"\vquorum_back\x18f \x01(\v2\x13.quorate.v1.SilenceH\x00R\n" +
-	"quorumBackB\x06\n" +
+	"quorumBack\x126\n" +
+	"\falarm_raised\x18n \x01(\v2\x11.quorate.v1.AlarmH\x00R\valarmRaised\x128\n" +
+	"\ralarm_cleared\x18o \x01(\v2\x11.quorate.v1.AlarmH\x00R\falarmCleared\x12E\n" +
+	"\x0falarm_delivered\x18p \x01(\v2\x1a.quorate.v1.AlarmDeliveredH\x00R\x0ealarmDeliveredB\x06\n" +
 	"\x04body\"J\n" +
 	"\x12TopologyDifference\x124\n" +
 	"\achanges\x18\x01 \x03(\v2\x1a.quorate.v1.TopologyChangeR\achanges\"b\n" +
@@ -1369,9 +1421,11 @@ var file_quorate_v1_event_proto_goTypes = []any{
 	(*SourceDrift)(nil),           // 28: quorate.v1.SourceDrift
 	(*AccessChange)(nil),          // 29: quorate.v1.AccessChange
 	(*Silence)(nil),               // 30: quorate.v1.Silence
-	(*TopologyChange)(nil),        // 31: quorate.v1.TopologyChange
-	(*ResponseHeader)(nil),        // 32: quorate.v1.ResponseHeader
-	(*ReadOptions)(nil),           // 33: quorate.v1.ReadOptions
+	(*Alarm)(nil),                 // 31: quorate.v1.Alarm
+	(*AlarmDelivered)(nil),        // 32: quorate.v1.AlarmDelivered
+	(*TopologyChange)(nil),        // 33: quorate.v1.TopologyChange
+	(*ResponseHeader)(nil),        // 34: quorate.v1.ResponseHeader
+	(*ReadOptions)(nil),           // 35: quorate.v1.ReadOptions
 }
 var file_quorate_v1_event_proto_depIdxs = []int32{
 	10, // 0: quorate.v1.Event.cluster_time:type_name -> google.protobuf.Duration
@@ -1404,28 +1458,31 @@ var file_quorate_v1_event_proto_depIdxs = []int32{
 	30, // 27: quorate.v1.Event.member_silent:type_name -> quorate.v1.Silence
 	30, // 28: quorate.v1.Event.member_back:type_name -> quorate.v1.Silence
 	30, // 29: quorate.v1.Event.quorum_back:type_name -> quorate.v1.Silence
-	31, // 30: quorate.v1.TopologyDifference.changes:type_name -> quorate.v1.TopologyChange
-	32, // 31: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 32: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
-	33, // 33: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
-	11, // 34: quorate.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	11, // 35: quorate.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	32, // 36: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
-	0,  // 37: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
-	9,  // 38: quorate.v1.ListEventsResponse.horizon:type_name -> quorate.v1.EventHorizon
-	11, // 39: quorate.v1.EventHorizon.everything:type_name -> google.protobuf.Timestamp
-	11, // 40: quorate.v1.EventHorizon.changes:type_name -> google.protobuf.Timestamp
-	11, // 41: quorate.v1.EventHorizon.partitions:type_name -> google.protobuf.Timestamp
-	11, // 42: quorate.v1.EventHorizon.routine:type_name -> google.protobuf.Timestamp
-	5,  // 43: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
-	7,  // 44: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
-	6,  // 45: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
-	8,  // 46: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
-	45, // [45:47] is the sub-list for method output_type
-	43, // [43:45] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	31, // 30: quorate.v1.Event.alarm_raised:type_name -> quorate.v1.Alarm
+	31, // 31: quorate.v1.Event.alarm_cleared:type_name -> quorate.v1.Alarm
+	32, // 32: quorate.v1.Event.alarm_delivered:type_name -> quorate.v1.AlarmDelivered
+	33, // 33: quorate.v1.TopologyDifference.changes:type_name -> quorate.v1.TopologyChange
+	34, // 34: quorate.v1.WatchEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 35: quorate.v1.WatchEventsResponse.events:type_name -> quorate.v1.Event
+	35, // 36: quorate.v1.ListEventsRequest.read:type_name -> quorate.v1.ReadOptions
+	11, // 37: quorate.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	11, // 38: quorate.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	34, // 39: quorate.v1.ListEventsResponse.header:type_name -> quorate.v1.ResponseHeader
+	0,  // 40: quorate.v1.ListEventsResponse.events:type_name -> quorate.v1.Event
+	9,  // 41: quorate.v1.ListEventsResponse.horizon:type_name -> quorate.v1.EventHorizon
+	11, // 42: quorate.v1.EventHorizon.everything:type_name -> google.protobuf.Timestamp
+	11, // 43: quorate.v1.EventHorizon.changes:type_name -> google.protobuf.Timestamp
+	11, // 44: quorate.v1.EventHorizon.partitions:type_name -> google.protobuf.Timestamp
+	11, // 45: quorate.v1.EventHorizon.routine:type_name -> google.protobuf.Timestamp
+	5,  // 46: quorate.v1.EventService.WatchEvents:input_type -> quorate.v1.WatchEventsRequest
+	7,  // 47: quorate.v1.EventService.ListEvents:input_type -> quorate.v1.ListEventsRequest
+	6,  // 48: quorate.v1.EventService.WatchEvents:output_type -> quorate.v1.WatchEventsResponse
+	8,  // 49: quorate.v1.EventService.ListEvents:output_type -> quorate.v1.ListEventsResponse
+	48, // [48:50] is the sub-list for method output_type
+	46, // [46:48] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_event_proto_init() }
@@ -1435,6 +1492,7 @@ func file_quorate_v1_event_proto_init() {
 	}
 	file_quorate_v1_access_proto_init()
 	file_quorate_v1_adapter_proto_init()
+	file_quorate_v1_alarm_proto_init()
 	file_quorate_v1_apply_proto_init()
 	file_quorate_v1_device_proto_init()
 	file_quorate_v1_gate_proto_init()
@@ -1476,6 +1534,9 @@ func file_quorate_v1_event_proto_init() {
 		(*Event_MemberSilent)(nil),
 		(*Event_MemberBack)(nil),
 		(*Event_QuorumBack)(nil),
+		(*Event_AlarmRaised)(nil),
+		(*Event_AlarmCleared)(nil),
+		(*Event_AlarmDelivered)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -204,8 +204,10 @@ type Member struct {
 	// What a topology has to say of its server, beside opcua_url as the endpoint. Empty where it is unreachable, or of an older version.
 	ApplicationUri string `protobuf:"bytes,70,opt,name=application_uri,json=applicationUri,proto3" json:"application_uri,omitempty"`
 	HealthUrl      string `protobuf:"bytes,71,opt,name=health_url,json=healthUrl,proto3" json:"health_url,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// It hears from no leader, and has told people so: the others need not.
+	ToldNoLeader  bool `protobuf:"varint,85,opt,name=told_no_leader,json=toldNoLeader,proto3" json:"told_no_leader,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -530,6 +532,13 @@ func (x *Member) GetHealthUrl() string {
 		return x.HealthUrl
 	}
 	return ""
+}
+
+func (x *Member) GetToldNoLeader() bool {
+	if x != nil {
+		return x.ToldNoLeader
+	}
+	return false
 }
 
 // MemberCertificate is a certificate whose end would stop a member.
@@ -1538,7 +1547,7 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15quorate/v1/file.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/source.proto\"\xc8\x0e\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15quorate/v1/file.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/source.proto\"\xee\x0e\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\bsuffrage\x18\x02 \x01(\x0e2\x14.quorate.v1.SuffrageR\bsuffrage\x12\x16\n" +
@@ -1584,7 +1593,8 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\fsilent_since\x18< \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x12'\n" +
 	"\x0fapplication_uri\x18F \x01(\tR\x0eapplicationUri\x12\x1d\n" +
 	"\n" +
-	"health_url\x18G \x01(\tR\thealthUrl\x1aW\n" +
+	"health_url\x18G \x01(\tR\thealthUrl\x12$\n" +
+	"\x0etold_no_leader\x18U \x01(\bR\ftoldNoLeader\x1aW\n" +
 	"\x10LostSourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.quorate.v1.SourceStateR\x05value:\x028\x01B\x10\n" +

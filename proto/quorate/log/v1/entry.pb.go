@@ -167,6 +167,9 @@ type Command struct {
 	//	*Command_BeginSilence
 	//	*Command_EndSilence
 	//	*Command_RecordQuorumLoss
+	//	*Command_RaiseAlarm
+	//	*Command_ClearAlarm
+	//	*Command_RecordDelivery
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -770,6 +773,33 @@ func (x *Command) GetRecordQuorumLoss() *RecordQuorumLoss {
 	return nil
 }
 
+func (x *Command) GetRaiseAlarm() *RaiseAlarm {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RaiseAlarm); ok {
+			return x.RaiseAlarm
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetClearAlarm() *ClearAlarm {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ClearAlarm); ok {
+			return x.ClearAlarm
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordDelivery() *RecordDelivery {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordDelivery); ok {
+			return x.RecordDelivery
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1014,6 +1044,18 @@ type Command_RecordQuorumLoss struct {
 	RecordQuorumLoss *RecordQuorumLoss `protobuf:"bytes,182,opt,name=record_quorum_loss,json=recordQuorumLoss,proto3,oneof"`
 }
 
+type Command_RaiseAlarm struct {
+	RaiseAlarm *RaiseAlarm `protobuf:"bytes,200,opt,name=raise_alarm,json=raiseAlarm,proto3,oneof"`
+}
+
+type Command_ClearAlarm struct {
+	ClearAlarm *ClearAlarm `protobuf:"bytes,201,opt,name=clear_alarm,json=clearAlarm,proto3,oneof"`
+}
+
+type Command_RecordDelivery struct {
+	RecordDelivery *RecordDelivery `protobuf:"bytes,202,opt,name=record_delivery,json=recordDelivery,proto3,oneof"`
+}
+
 func (*Command_OpenTerm) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1133,6 +1175,12 @@ func (*Command_BeginSilence) isCommand_Body() {}
 func (*Command_EndSilence) isCommand_Body() {}
 
 func (*Command_RecordQuorumLoss) isCommand_Body() {}
+
+func (*Command_RaiseAlarm) isCommand_Body() {}
+
+func (*Command_ClearAlarm) isCommand_Body() {}
+
+func (*Command_RecordDelivery) isCommand_Body() {}
 
 // OpenTerm is the first command of each term: the state machine never sees Raft's no-ops.
 type OpenTerm struct {
@@ -3288,12 +3336,12 @@ var File_quorate_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/silence.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
+	"\x1aquorate/log/v1/entry.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/alarm.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/silence.proto\x1a\x1bquorate/log/v1/source.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/header.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x19quorate/v1/topology.proto\"\x8d\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12%\n" +
 	"\x0eleader_applied\x18\x02 \x01(\x04R\rleaderApplied\x123\n" +
 	"\bcommands\x18\x03 \x03(\v2\x17.quorate.log.v1.CommandR\bcommands\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xbc\"\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\x88$\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
@@ -3367,7 +3415,12 @@ const file_quorate_log_v1_entry_proto_rawDesc = "" +
 	"\rbegin_silence\x18\xb4\x01 \x01(\v2\x1c.quorate.log.v1.BeginSilenceH\x00R\fbeginSilence\x12>\n" +
 	"\vend_silence\x18\xb5\x01 \x01(\v2\x1a.quorate.log.v1.EndSilenceH\x00R\n" +
 	"endSilence\x12Q\n" +
-	"\x12record_quorum_loss\x18\xb6\x01 \x01(\v2 .quorate.log.v1.RecordQuorumLossH\x00R\x10recordQuorumLossB\x06\n" +
+	"\x12record_quorum_loss\x18\xb6\x01 \x01(\v2 .quorate.log.v1.RecordQuorumLossH\x00R\x10recordQuorumLoss\x12>\n" +
+	"\vraise_alarm\x18\xc8\x01 \x01(\v2\x1a.quorate.log.v1.RaiseAlarmH\x00R\n" +
+	"raiseAlarm\x12>\n" +
+	"\vclear_alarm\x18\xc9\x01 \x01(\v2\x1a.quorate.log.v1.ClearAlarmH\x00R\n" +
+	"clearAlarm\x12J\n" +
+	"\x0frecord_delivery\x18\xca\x01 \x01(\v2\x1e.quorate.log.v1.RecordDeliveryH\x00R\x0erecordDeliveryB\x06\n" +
 	"\x04body\"6\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
@@ -3610,11 +3663,14 @@ var file_quorate_log_v1_entry_proto_goTypes = []any{
 	(*BeginSilence)(nil),          // 62: quorate.log.v1.BeginSilence
 	(*EndSilence)(nil),            // 63: quorate.log.v1.EndSilence
 	(*RecordQuorumLoss)(nil),      // 64: quorate.log.v1.RecordQuorumLoss
-	(*v1.Topology)(nil),           // 65: quorate.v1.Topology
-	(*v1.LevelChange)(nil),        // 66: quorate.v1.LevelChange
-	(*durationpb.Duration)(nil),   // 67: google.protobuf.Duration
-	(*v1.CopyProgress)(nil),       // 68: quorate.v1.CopyProgress
-	(*v1.PartitionSettings)(nil),  // 69: quorate.v1.PartitionSettings
+	(*RaiseAlarm)(nil),            // 65: quorate.log.v1.RaiseAlarm
+	(*ClearAlarm)(nil),            // 66: quorate.log.v1.ClearAlarm
+	(*RecordDelivery)(nil),        // 67: quorate.log.v1.RecordDelivery
+	(*v1.Topology)(nil),           // 68: quorate.v1.Topology
+	(*v1.LevelChange)(nil),        // 69: quorate.v1.LevelChange
+	(*durationpb.Duration)(nil),   // 70: google.protobuf.Duration
+	(*v1.CopyProgress)(nil),       // 71: quorate.v1.CopyProgress
+	(*v1.PartitionSettings)(nil),  // 72: quorate.v1.PartitionSettings
 }
 var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.Entry.commands:type_name -> quorate.log.v1.Command
@@ -3680,21 +3736,24 @@ var file_quorate_log_v1_entry_proto_depIdxs = []int32{
 	62, // 60: quorate.log.v1.Command.begin_silence:type_name -> quorate.log.v1.BeginSilence
 	63, // 61: quorate.log.v1.Command.end_silence:type_name -> quorate.log.v1.EndSilence
 	64, // 62: quorate.log.v1.Command.record_quorum_loss:type_name -> quorate.log.v1.RecordQuorumLoss
-	65, // 63: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
-	6,  // 64: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
-	6,  // 65: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
-	38, // 66: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
-	36, // 67: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
-	66, // 68: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
-	67, // 69: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
-	67, // 70: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
-	68, // 71: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
-	69, // 72: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	65, // 63: quorate.log.v1.Command.raise_alarm:type_name -> quorate.log.v1.RaiseAlarm
+	66, // 64: quorate.log.v1.Command.clear_alarm:type_name -> quorate.log.v1.ClearAlarm
+	67, // 65: quorate.log.v1.Command.record_delivery:type_name -> quorate.log.v1.RecordDelivery
+	68, // 66: quorate.log.v1.PublishTopology.topology:type_name -> quorate.v1.Topology
+	6,  // 67: quorate.log.v1.PublishWithOrigins.publish:type_name -> quorate.log.v1.PublishTopology
+	6,  // 68: quorate.log.v1.PublishWithGateway.publish:type_name -> quorate.log.v1.PublishTopology
+	38, // 69: quorate.log.v1.SetMaintenance.estimated_return:type_name -> google.protobuf.Timestamp
+	36, // 70: quorate.log.v1.SyncMembers.members:type_name -> quorate.log.v1.SyncMembers.Member
+	69, // 71: quorate.log.v1.RecordLevels.changes:type_name -> quorate.v1.LevelChange
+	70, // 72: quorate.log.v1.CreatePartitions.drain_barrier:type_name -> google.protobuf.Duration
+	70, // 73: quorate.log.v1.BeginMigration.drain_barrier:type_name -> google.protobuf.Duration
+	71, // 74: quorate.log.v1.ReportMigration.copy:type_name -> quorate.v1.CopyProgress
+	72, // 75: quorate.log.v1.SetPartitionSettings.settings:type_name -> quorate.v1.PartitionSettings
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_entry_proto_init() }
@@ -3703,6 +3762,7 @@ func file_quorate_log_v1_entry_proto_init() {
 		return
 	}
 	file_quorate_log_v1_access_proto_init()
+	file_quorate_log_v1_alarm_proto_init()
 	file_quorate_log_v1_audit_proto_init()
 	file_quorate_log_v1_device_proto_init()
 	file_quorate_log_v1_origin_proto_init()
@@ -3770,6 +3830,9 @@ func file_quorate_log_v1_entry_proto_init() {
 		(*Command_BeginSilence)(nil),
 		(*Command_EndSilence)(nil),
 		(*Command_RecordQuorumLoss)(nil),
+		(*Command_RaiseAlarm)(nil),
+		(*Command_ClearAlarm)(nil),
+		(*Command_RecordDelivery)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -59,6 +59,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_AuditTrail
 	//	*SnapshotRecord_AuditRecord
 	//	*SnapshotRecord_Silence
+	//	*SnapshotRecord_Alarm
 	Body          isSnapshotRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -380,6 +381,15 @@ func (x *SnapshotRecord) GetSilence() *v1.Silence {
 	return nil
 }
 
+func (x *SnapshotRecord) GetAlarm() *v1.Alarm {
+	if x != nil {
+		if x, ok := x.Body.(*SnapshotRecord_Alarm); ok {
+			return x.Alarm
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Body interface {
 	isSnapshotRecord_Body()
 }
@@ -508,6 +518,10 @@ type SnapshotRecord_Silence struct {
 	Silence *v1.Silence `protobuf:"bytes,34,opt,name=silence,proto3,oneof"`
 }
 
+type SnapshotRecord_Alarm struct {
+	Alarm *v1.Alarm `protobuf:"bytes,40,opt,name=alarm,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Clock) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Generation) isSnapshotRecord_Body() {}
@@ -569,6 +583,8 @@ func (*SnapshotRecord_AuditTrail) isSnapshotRecord_Body() {}
 func (*SnapshotRecord_AuditRecord) isSnapshotRecord_Body() {}
 
 func (*SnapshotRecord_Silence) isSnapshotRecord_Body() {}
+
+func (*SnapshotRecord_Alarm) isSnapshotRecord_Body() {}
 
 // Clock holds what is single in the state.
 type Clock struct {
@@ -1262,7 +1278,7 @@ var File_quorate_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/apply.proto\x1a\x16quorate/v1/audit.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xc7\x0e\n" +
+	"\x1dquorate/log/v1/snapshot.proto\x12\x0equorate.log.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bquorate/log/v1/access.proto\x1a\x1aquorate/log/v1/audit.proto\x1a\x1bquorate/log/v1/device.proto\x1a\x1bquorate/log/v1/origin.proto\x1a\x1cquorate/log/v1/outcome.proto\x1a\x1aquorate/log/v1/trust.proto\x1a\x17quorate/v1/access.proto\x1a\x18quorate/v1/adapter.proto\x1a\x16quorate/v1/alarm.proto\x1a\x16quorate/v1/apply.proto\x1a\x16quorate/v1/audit.proto\x1a\x15quorate/v1/gate.proto\x1a\x16quorate/v1/lease.proto\x1a\x1cquorate/v1/maintenance.proto\x1a\x17quorate/v1/origin.proto\x1a\x1aquorate/v1/partition.proto\x1a\x18quorate/v1/serving.proto\x1a\x18quorate/v1/silence.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\x1a\x16quorate/v1/trust.proto\"\xf2\x0e\n" +
 	"\x0eSnapshotRecord\x12-\n" +
 	"\x05clock\x18\x01 \x01(\v2\x15.quorate.log.v1.ClockH\x00R\x05clock\x128\n" +
 	"\n" +
@@ -1303,7 +1319,8 @@ const file_quorate_log_v1_snapshot_proto_rawDesc = "" +
 	"\vaudit_trail\x18\x1d \x01(\v2 .quorate.log.v1.AuditTrailRecordH\x00R\n" +
 	"auditTrail\x12<\n" +
 	"\faudit_record\x18\x1e \x01(\v2\x17.quorate.v1.AuditRecordH\x00R\vauditRecord\x12/\n" +
-	"\asilence\x18\" \x01(\v2\x13.quorate.v1.SilenceH\x00R\asilenceB\x06\n" +
+	"\asilence\x18\" \x01(\v2\x13.quorate.v1.SilenceH\x00R\asilence\x12)\n" +
+	"\x05alarm\x18( \x01(\v2\x11.quorate.v1.AlarmH\x00R\x05alarmB\x06\n" +
 	"\x04body\"a\n" +
 	"\x05Clock\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12\x1a\n" +
@@ -1409,11 +1426,12 @@ var file_quorate_log_v1_snapshot_proto_goTypes = []any{
 	(*AuditTrailRecord)(nil),     // 30: quorate.log.v1.AuditTrailRecord
 	(*v1.AuditRecord)(nil),       // 31: quorate.v1.AuditRecord
 	(*v1.Silence)(nil),           // 32: quorate.v1.Silence
-	(*Outcome)(nil),              // 33: quorate.log.v1.Outcome
-	(*v1.Migration)(nil),         // 34: quorate.v1.Migration
-	(*v1.PartitionSettings)(nil), // 35: quorate.v1.PartitionSettings
-	(*durationpb.Duration)(nil),  // 36: google.protobuf.Duration
-	(*v1.Instance)(nil),          // 37: quorate.v1.Instance
+	(*v1.Alarm)(nil),             // 33: quorate.v1.Alarm
+	(*Outcome)(nil),              // 34: quorate.log.v1.Outcome
+	(*v1.Migration)(nil),         // 35: quorate.v1.Migration
+	(*v1.PartitionSettings)(nil), // 36: quorate.v1.PartitionSettings
+	(*durationpb.Duration)(nil),  // 37: google.protobuf.Duration
+	(*v1.Instance)(nil),          // 38: quorate.v1.Instance
 }
 var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: quorate.log.v1.SnapshotRecord.clock:type_name -> quorate.log.v1.Clock
@@ -1447,20 +1465,21 @@ var file_quorate_log_v1_snapshot_proto_depIdxs = []int32{
 	30, // 28: quorate.log.v1.SnapshotRecord.audit_trail:type_name -> quorate.log.v1.AuditTrailRecord
 	31, // 29: quorate.log.v1.SnapshotRecord.audit_record:type_name -> quorate.v1.AuditRecord
 	32, // 30: quorate.log.v1.SnapshotRecord.silence:type_name -> quorate.v1.Silence
-	3,  // 31: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
-	33, // 32: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
-	34, // 33: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
-	35, // 34: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
-	36, // 35: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
-	36, // 36: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
-	36, // 37: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
-	36, // 38: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
-	37, // 39: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	33, // 31: quorate.log.v1.SnapshotRecord.alarm:type_name -> quorate.v1.Alarm
+	3,  // 32: quorate.log.v1.GroupRecord.removed:type_name -> quorate.log.v1.RemovedMember
+	34, // 33: quorate.log.v1.RememberedRequest.outcome:type_name -> quorate.log.v1.Outcome
+	35, // 34: quorate.log.v1.MigrationRecord.migration:type_name -> quorate.v1.Migration
+	36, // 35: quorate.log.v1.PartitionsRecord.settings:type_name -> quorate.v1.PartitionSettings
+	37, // 36: quorate.log.v1.PartitionsRecord.former_gate_ttl:type_name -> google.protobuf.Duration
+	37, // 37: quorate.log.v1.PartitionsRecord.gate_ttl_lowered:type_name -> google.protobuf.Duration
+	37, // 38: quorate.log.v1.PartitionsRecord.undrained:type_name -> google.protobuf.Duration
+	37, // 39: quorate.log.v1.PartitionsRecord.gone:type_name -> google.protobuf.Duration
+	38, // 40: quorate.log.v1.InstanceRecord.instance:type_name -> quorate.v1.Instance
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_quorate_log_v1_snapshot_proto_init() }
@@ -1506,6 +1525,7 @@ func file_quorate_log_v1_snapshot_proto_init() {
 		(*SnapshotRecord_AuditTrail)(nil),
 		(*SnapshotRecord_AuditRecord)(nil),
 		(*SnapshotRecord_Silence)(nil),
+		(*SnapshotRecord_Alarm)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
