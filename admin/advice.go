@@ -131,6 +131,8 @@ func buttonOf(s advice.Step, r *reader) *action {
 	case advice.Rollback:
 		a = action{Label: "Roll " + s.Set + " back…", Path: setPath(s.Set) + "/rollback", Danger: true}
 		method = quoratev1.ApplyService_RollbackApply_FullMethodName
+	case advice.EditSet:
+		a, method = action{Label: "Edit " + s.Set + "…", Path: root + topologyPath + "/set/" + url.PathEscape(s.Set)}, publishMethod
 	case advice.EndMaintenance:
 		query := url.Values{"server": {s.Server}, "active": {"false"}}
 		a = action{Label: "End the maintenance of " + s.Server + "…", Path: setPath(s.Set) + "/maintenance?" + query.Encode(), Dialog: true}

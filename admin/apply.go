@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -18,6 +19,25 @@ var resumeChange = change{
 var rollbackChange = change{
 	pattern: redundancyPath + "/{set}/rollback", params: []string{"set"}, method: quoratev1.ApplyService_RollbackApply_FullMethodName,
 	plan: planRollback, make: makeRollback,
+}
+
+// newWaitsView says for whom the roll-out of a set waits and what helps; nil if it does not wait.
+func newWaitsView(o *quoratev1.GetOverviewResponse, set string, r *reader) *troubleView {
+	for _, t := range advice.HeldUp(o, r.now) {
+		if t.Set != set || t.Kind != advice.RolloutWaits {
+			continue
+		}
+		v := newTroubleView(t, r.now)
+		for _, step := range t.Next {
+			button := buttonOf(step, r)
+			if button != nil {
+				button.ID = "rollout-" + button.ID // The top of the page may have the same.
+			}
+			v.Next = append(v.Next, stepView{Text: step.Text, Command: step.Command, Button: button})
+		}
+		return &v
+	}
+	return nil
 }
 
 // rollout reads the roll-out of the set that is meant.

@@ -37,6 +37,8 @@ func readSets(ctx context.Context, r *reader) ([]part, error) {
 type setScreen struct {
 	setView
 	Generation *quoratev1.Generation
+	// Waits is what its roll-out waits for, nil if for nothing.
+	Waits *troubleView
 	// What may be offered.
 	Swap, Resume, Rollback, Edit bool
 }
@@ -52,7 +54,7 @@ func readSet(ctx context.Context, r *reader) ([]part, error) {
 			continue
 		}
 		v := setScreen{
-			setView: newSetView(o, set, r), Generation: o.GetGeneration(),
+			setView: newSetView(o, set, r), Generation: o.GetGeneration(), Waits: newWaitsView(o, id, r),
 			Swap:     r.may(quoratev1.TopologyService_PublishTopology_FullMethodName) && len(set.GetServers()) > 1,
 			Edit:     r.may(publishMethod),
 			Resume:   r.may(quoratev1.ApplyService_ResumeApply_FullMethodName),

@@ -123,6 +123,7 @@ const (
 	Swap           Action = "swap"
 	Resume         Action = "resume"
 	Rollback       Action = "rollback"
+	EditSet        Action = "edit-set"
 	EndMaintenance Action = "end-maintenance"
 	Complete       Action = "complete"
 	Abort          Action = "abort"

@@ -197,32 +197,3 @@ func failedIn(r *quoratev1.Rollout) (servers []string) {
 	}
 	return servers
 }
-
-func (g *group) rolloutTroubles() (all []Trouble) {
-	for _, r := range g.unfinished() {
-		set := r.GetSet()
-		i := slices.IndexFunc(r.GetServers(), func(s *quoratev1.ServerApply) bool { return s.GetState() != quoratev1.ApplyState_APPLY_STATE_APPLIED })
-		if i < 0 {
-			continue
-		}
-		next := r.GetServers()[i]
-		t := Trouble{Severity: Warning, Set: set, Subject: set, Server: next.GetServer()}
-		switch {
-		case r.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_STOPPED:
-			t.Kind, t.Severity, t.Title, t.Since = RolloutStopped, Critical, "Roll-out stopped in "+set, timeOf(next.GetBegunAt())
-			t.Text = sentence(fmt.Sprintf("%s failed to apply generation %d: %s", t.Server, r.GetGeneration(), cmp.Or(next.GetOutcome(), "see its log")))
-			t.Next = []Step{{Text: "Mend that, and have " + t.Server + " apply again.", Action: Resume, Set: set, Command: "quorate apply resume " + set}}
-			// A rollback may give the role of the Primary back to a server that is gone.
-			if !slices.ContainsFunc(r.GetServers(), func(s *quoratev1.ServerApply) bool { return g.silent(s.GetServer()) }) {
-				t.Next = append(t.Next, Step{Text: "Or give that generation up.", Action: Rollback, Set: set, Command: "quorate apply rollback " + set})
-			}
-		case g.silent(t.Server):
-			t.Kind, t.Title, t.Cause = RolloutWaits, "The roll-out in "+set+" waits for "+t.Server, g.troubleOf(t.Server)
-			t.Text = fmt.Sprintf("Generation %d goes on when %s is back, or is taken out of the topology.", r.GetGeneration(), t.Server)
-		default:
-			continue
-		}
-		all = append(all, t)
-	}
-	return all
-}

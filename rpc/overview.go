@@ -52,7 +52,7 @@ func (o *overviewService) GetOverview(ctx context.Context, request *quoratev1.Ge
 		addSilences(answer, state, servers, int(request.GetLevelChanges()))
 	}
 	wanted := func(server string) bool { return request.GetSet() == "" || servers[server] }
-	o.addRecords(answer, state, wanted)
+	o.addRecords(answer, state, request.GetSet(), wanted)
 	answer.Concerns = concernsOf(state, members, request.GetSet(), o.server.config.Now())
 	if limit := o.server.config.Limits.MaxListedLeases; len(answer.Leases) > limit {
 		return nil, exhausted(ReasonAnswerTooLarge, fmt.Sprintf("%d leases are more than the %d of one answer; name a set", len(answer.Leases), limit))
@@ -61,14 +61,15 @@ func (o *overviewService) GetOverview(ctx context.Context, request *quoratev1.Ge
 }
 
 // addRecords adds what is recorded of the wanted servers.
-func (*overviewService) addRecords(answer *quoratev1.GetOverviewResponse, state *fsm.State, wanted func(server string) bool) {
+func (*overviewService) addRecords(answer *quoratev1.GetOverviewResponse, state *fsm.State, set string, wanted func(server string) bool) {
 	for _, serving := range state.AllServing() {
 		if wanted(serving.GetServer()) {
 			answer.Serving = append(answer.Serving, serving)
 		}
 	}
 	for _, lease := range state.Leases("", false) {
-		if wanted(lease.GetKey().GetServer()) {
+		// That of a server which was taken out of the set still holds its roll-out up.
+		if wanted(lease.GetKey().GetServer()) || lease.GetSet() == set {
 			answer.Leases = append(answer.Leases, lease)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -30,6 +32,7 @@ func concernsOf(state *fsm.State, members []*quoratev1.Member, asked string, now
 		}
 	}
 	c.StuckMigrations, c.LongestStuck = state.StuckCutovers(now.Add(-cutoverGrace))
+	c.RolloutsPublished = rolloutsPublished(state)
 	if asked == "" {
 		return c
 	}
@@ -44,4 +47,15 @@ func concernsOf(state *fsm.State, members []*quoratev1.Member, asked string, now
 		}
 	}
 	return c
+}
+
+// rolloutsPublished is when the running roll-outs began, by their sets. That may be generations ago.
+func rolloutsPublished(state *fsm.State) map[string]*timestamppb.Timestamp {
+	published := make(map[string]*timestamppb.Timestamp)
+	for _, r := range state.Rollouts() {
+		if g, _ := state.Generation(r.GetGeneration()); r.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_RUNNING && g.GetPublishedAt() != nil {
+			published[r.GetSet()] = g.GetPublishedAt()
+		}
+	}
+	return published
 }

@@ -3,12 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"quorate/advice"
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
@@ -32,7 +34,8 @@ func newApplyStatus(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [SET]",
 		Short: "Show each server's adopted and applied generation, and how its last apply went",
-		Long: `Status shows the roll-out of each set, its servers in the order in which they apply. With --watch it shows them anew whenever something
+		Long: `Status shows the roll-out of each set, its servers in the order in which they apply. Below the table it says for whom a
+roll-out waits, since when, and what helps. With --watch it shows them anew whenever something
 changed, until every roll-out is done or one is stopped; then the exit code is 0 or 3.`,
 		Args: cobra.MaximumNArgs(1),
 	}
@@ -46,36 +49,73 @@ changed, until every roll-out is done or one is stopped; then the exit code is 0
 		if len(arguments) > 0 {
 			request.Set = arguments[0]
 		}
-		return o.apply(func(client quoratev1.ApplyServiceClient) error {
-			if watch {
-				return o.watchApply(cmd.Context(), client, request)
-			}
-			answer, err := client.GetApplyStatus(cmd.Context(), request)
-			if err != nil {
-				return err
-			}
-			return o.show(answer, func(p *printer) { printRollouts(p, answer.GetRollouts()...) })
-		})
+		group, err := o.connect()
+		if err != nil {
+			return err
+		}
+		defer group.Close()
+		if watch {
+			return o.watchApply(cmd.Context(), group, request)
+		}
+		status, err := o.readApplyStatus(cmd.Context(), group, request)
+		if err != nil {
+			return err
+		}
+		return o.show(status.GetApplyStatusResponse, status.print)
 	}
 	return cmd
 }
 
+// applyStatus is the roll-outs, with what holds them up by the overview of a moment later.
+type applyStatus struct {
+	*quoratev1.GetApplyStatusResponse
+	held []advice.Trouble
+	at   time.Time
+}
+
+func (o *options) readApplyStatus(ctx context.Context, group *connection, request *quoratev1.GetApplyStatusRequest) (applyStatus, error) {
+	answer, err := quoratev1.NewApplyServiceClient(group).GetApplyStatus(ctx, request)
+	s := applyStatus{GetApplyStatusResponse: answer}
+	unfinished := func(r *quoratev1.Rollout) bool { return r.GetState() != quoratev1.RolloutState_ROLLOUT_STATE_DONE }
+	if err != nil || o.output != outputTable || !slices.ContainsFunc(answer.GetRollouts(), unfinished) {
+		return s, err
+	}
+	// The table stands without it, so a failure leaves only the advice out.
+	all, _ := quoratev1.NewOverviewServiceClient(group).GetOverview(ctx, &quoratev1.GetOverviewRequest{Read: request.GetRead(), Set: request.GetSet()})
+	s.at = time.Now()
+	s.held = slices.DeleteFunc(advice.HeldUp(all, s.at), func(t advice.Trouble) bool { return request.GetSet() != "" && t.Set != request.GetSet() })
+	return s, nil
+}
+
+func (s applyStatus) print(p *printer) {
+	printRollouts(p, s.GetRollouts()...)
+	for _, t := range s.held {
+		p.line("\n%s", overview{at: s.at}.trouble(t))
+		printNext(p, t.Next)
+	}
+}
+
+// same says that there is nothing new to show.
+func (s applyStatus) same(other applyStatus) bool {
+	return slices.EqualFunc(s.GetRollouts(), other.GetRollouts(), func(a, b *quoratev1.Rollout) bool { return proto.Equal(a, b) }) &&
+		slices.EqualFunc(s.held, other.held, func(a, b advice.Trouble) bool { return a.Title == b.Title })
+}
+
 // watchApply shows the roll-outs whenever they changed, until none is under way.
-func (o *options) watchApply(ctx context.Context, client quoratev1.ApplyServiceClient, request *quoratev1.GetApplyStatusRequest) error {
+func (o *options) watchApply(ctx context.Context, group *connection, request *quoratev1.GetApplyStatusRequest) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
-	var before *quoratev1.GetApplyStatusResponse
+	var before *applyStatus
 	for {
-		answer, err := client.GetApplyStatus(ctx, request)
+		answer, err := o.readApplyStatus(ctx, group, request)
 		if err != nil {
 			return err
 		}
-		seen := &quoratev1.GetApplyStatusResponse{Rollouts: answer.GetRollouts()}
-		if before == nil || !proto.Equal(seen, before) {
-			if err := o.show(answer, func(p *printer) { printRollouts(p, answer.GetRollouts()...) }); err != nil {
+		if before == nil || !answer.same(*before) {
+			if err := o.show(answer.GetApplyStatusResponse, answer.print); err != nil {
 				return err
 			}
-			before = seen
+			before = &answer
 		}
 		running := false
 		for _, rollout := range answer.GetRollouts() {

@@ -25,14 +25,18 @@ func (s overview) printAdvice(p *printer) {
 		for _, t := range e.Follows {
 			p.line("  - %s", s.trouble(t))
 		}
-		for _, step := range e.Next {
-			if p.line("  Next: %s", singleLine(step.Text)); step.Command != "" {
-				p.line("      %s", singleLine(step.Command))
-			}
-		}
+		printNext(p, e.Next)
 	}
 	if len(verdicts)+len(entries) > 0 {
 		p.line("")
+	}
+}
+
+func printNext(p *printer, steps []advice.Step) {
+	for _, step := range steps {
+		if p.line("  Next: %s", singleLine(step.Text)); step.Command != "" {
+			p.line("      %s", singleLine(step.Command))
+		}
 	}
 }
 

@@ -478,8 +478,10 @@ type Concerns struct {
 	// Of the sets that the request left out: the unfinished roll-outs, and the maintenance.
 	OtherRollouts    []*Rollout     `protobuf:"bytes,5,rep,name=other_rollouts,json=otherRollouts,proto3" json:"other_rollouts,omitempty"`
 	OtherMaintenance []*Maintenance `protobuf:"bytes,6,rep,name=other_maintenance,json=otherMaintenance,proto3" json:"other_maintenance,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// When the generation of each running roll-out was published, by its set.
+	RolloutsPublished map[string]*timestamppb.Timestamp `protobuf:"bytes,20,rep,name=rollouts_published,json=rolloutsPublished,proto3" json:"rollouts_published,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Concerns) Reset() {
@@ -550,6 +552,13 @@ func (x *Concerns) GetOtherRollouts() []*Rollout {
 func (x *Concerns) GetOtherMaintenance() []*Maintenance {
 	if x != nil {
 		return x.OtherMaintenance
+	}
+	return nil
+}
+
+func (x *Concerns) GetRolloutsPublished() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.RolloutsPublished
 	}
 	return nil
 }
@@ -777,14 +786,18 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"partitions\x120\n" +
 	"\bconcerns\x182 \x01(\v2\x14.quorate.v1.ConcernsR\bconcerns\x12/\n" +
 	"\bsilences\x18< \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x12H\n" +
-	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\xd2\x02\n" +
+	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\x90\x04\n" +
 	"\bConcerns\x12/\n" +
 	"\badapters\x18\x01 \x03(\v2\x13.quorate.v1.AdapterR\badapters\x12,\n" +
 	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12)\n" +
 	"\x10stuck_migrations\x18\x03 \x01(\x04R\x0fstuckMigrations\x12:\n" +
 	"\rlongest_stuck\x18\x04 \x01(\v2\x15.quorate.v1.PartitionR\flongestStuck\x12:\n" +
 	"\x0eother_rollouts\x18\x05 \x03(\v2\x13.quorate.v1.RolloutR\rotherRollouts\x12D\n" +
-	"\x11other_maintenance\x18\x06 \x03(\v2\x17.quorate.v1.MaintenanceR\x10otherMaintenance\"\xed\x05\n" +
+	"\x11other_maintenance\x18\x06 \x03(\v2\x17.quorate.v1.MaintenanceR\x10otherMaintenance\x12Z\n" +
+	"\x12rollouts_published\x18\x14 \x03(\v2+.quorate.v1.Concerns.RolloutsPublishedEntryR\x11rolloutsPublished\x1a`\n" +
+	"\x16RolloutsPublishedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\xed\x05\n" +
 	"\x11PartitionOverview\x12'\n" +
 	"\x0fpartition_count\x18\x01 \x01(\x04R\x0epartitionCount\x12'\n" +
 	"\x0fplacement_count\x18\x02 \x01(\x04R\x0eplacementCount\x12'\n" +
@@ -824,7 +837,7 @@ func file_quorate_v1_overview_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_overview_proto_rawDescData
 }
 
-var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_quorate_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_quorate_v1_overview_proto_goTypes = []any{
 	(*GetOverviewRequest)(nil),    // 0: quorate.v1.GetOverviewRequest
 	(*PartitionSelection)(nil),    // 1: quorate.v1.PartitionSelection
@@ -833,64 +846,67 @@ var file_quorate_v1_overview_proto_goTypes = []any{
 	(*GetOverviewResponse)(nil),   // 4: quorate.v1.GetOverviewResponse
 	(*Concerns)(nil),              // 5: quorate.v1.Concerns
 	(*PartitionOverview)(nil),     // 6: quorate.v1.PartitionOverview
-	(*ReadOptions)(nil),           // 7: quorate.v1.ReadOptions
-	(PartitionPhase)(0),           // 8: quorate.v1.PartitionPhase
-	(*ResponseHeader)(nil),        // 9: quorate.v1.ResponseHeader
-	(*Generation)(nil),            // 10: quorate.v1.Generation
-	(*Member)(nil),                // 11: quorate.v1.Member
-	(*Rollout)(nil),               // 12: quorate.v1.Rollout
-	(*Serving)(nil),               // 13: quorate.v1.Serving
-	(*ApplyLease)(nil),            // 14: quorate.v1.ApplyLease
-	(*Maintenance)(nil),           // 15: quorate.v1.Maintenance
-	(*LevelChange)(nil),           // 16: quorate.v1.LevelChange
-	(*Silence)(nil),               // 17: quorate.v1.Silence
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*Adapter)(nil),               // 19: quorate.v1.Adapter
-	(*Origin)(nil),                // 20: quorate.v1.Origin
-	(*Partition)(nil),             // 21: quorate.v1.Partition
-	(*PartitionSettings)(nil),     // 22: quorate.v1.PartitionSettings
-	(*Placement)(nil),             // 23: quorate.v1.Placement
-	(*Instance)(nil),              // 24: quorate.v1.Instance
+	nil,                           // 7: quorate.v1.Concerns.RolloutsPublishedEntry
+	(*ReadOptions)(nil),           // 8: quorate.v1.ReadOptions
+	(PartitionPhase)(0),           // 9: quorate.v1.PartitionPhase
+	(*ResponseHeader)(nil),        // 10: quorate.v1.ResponseHeader
+	(*Generation)(nil),            // 11: quorate.v1.Generation
+	(*Member)(nil),                // 12: quorate.v1.Member
+	(*Rollout)(nil),               // 13: quorate.v1.Rollout
+	(*Serving)(nil),               // 14: quorate.v1.Serving
+	(*ApplyLease)(nil),            // 15: quorate.v1.ApplyLease
+	(*Maintenance)(nil),           // 16: quorate.v1.Maintenance
+	(*LevelChange)(nil),           // 17: quorate.v1.LevelChange
+	(*Silence)(nil),               // 18: quorate.v1.Silence
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*Adapter)(nil),               // 20: quorate.v1.Adapter
+	(*Origin)(nil),                // 21: quorate.v1.Origin
+	(*Partition)(nil),             // 22: quorate.v1.Partition
+	(*PartitionSettings)(nil),     // 23: quorate.v1.PartitionSettings
+	(*Placement)(nil),             // 24: quorate.v1.Placement
+	(*Instance)(nil),              // 25: quorate.v1.Instance
 }
 var file_quorate_v1_overview_proto_depIdxs = []int32{
-	7,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
+	8,  // 0: quorate.v1.GetOverviewRequest.read:type_name -> quorate.v1.ReadOptions
 	1,  // 1: quorate.v1.GetOverviewRequest.partitions:type_name -> quorate.v1.PartitionSelection
 	3,  // 2: quorate.v1.PartitionSelection.partitions:type_name -> quorate.v1.PageSelection
 	3,  // 3: quorate.v1.PartitionSelection.migrations:type_name -> quorate.v1.PageSelection
 	3,  // 4: quorate.v1.PartitionSelection.placements:type_name -> quorate.v1.PageSelection
 	3,  // 5: quorate.v1.PartitionSelection.instances:type_name -> quorate.v1.PageSelection
 	2,  // 6: quorate.v1.PartitionSelection.migration_search:type_name -> quorate.v1.MigrationSearch
-	8,  // 7: quorate.v1.MigrationSearch.phase:type_name -> quorate.v1.PartitionPhase
-	9,  // 8: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
-	10, // 9: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
-	11, // 10: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
-	12, // 11: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
-	13, // 12: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
-	14, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
-	15, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
-	16, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
+	9,  // 7: quorate.v1.MigrationSearch.phase:type_name -> quorate.v1.PartitionPhase
+	10, // 8: quorate.v1.GetOverviewResponse.header:type_name -> quorate.v1.ResponseHeader
+	11, // 9: quorate.v1.GetOverviewResponse.generation:type_name -> quorate.v1.Generation
+	12, // 10: quorate.v1.GetOverviewResponse.members:type_name -> quorate.v1.Member
+	13, // 11: quorate.v1.GetOverviewResponse.rollouts:type_name -> quorate.v1.Rollout
+	14, // 12: quorate.v1.GetOverviewResponse.serving:type_name -> quorate.v1.Serving
+	15, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
+	16, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
+	17, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
 	6,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
 	5,  // 17: quorate.v1.GetOverviewResponse.concerns:type_name -> quorate.v1.Concerns
-	17, // 18: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
-	18, // 19: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
-	19, // 20: quorate.v1.Concerns.adapters:type_name -> quorate.v1.Adapter
-	20, // 21: quorate.v1.Concerns.origins:type_name -> quorate.v1.Origin
-	21, // 22: quorate.v1.Concerns.longest_stuck:type_name -> quorate.v1.Partition
-	12, // 23: quorate.v1.Concerns.other_rollouts:type_name -> quorate.v1.Rollout
-	15, // 24: quorate.v1.Concerns.other_maintenance:type_name -> quorate.v1.Maintenance
-	22, // 25: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
-	21, // 26: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
-	21, // 27: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
-	21, // 28: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
-	23, // 29: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
-	24, // 30: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
-	0,  // 31: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
-	4,  // 32: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
-	32, // [32:33] is the sub-list for method output_type
-	31, // [31:32] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	18, // 18: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
+	19, // 19: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
+	20, // 20: quorate.v1.Concerns.adapters:type_name -> quorate.v1.Adapter
+	21, // 21: quorate.v1.Concerns.origins:type_name -> quorate.v1.Origin
+	22, // 22: quorate.v1.Concerns.longest_stuck:type_name -> quorate.v1.Partition
+	13, // 23: quorate.v1.Concerns.other_rollouts:type_name -> quorate.v1.Rollout
+	16, // 24: quorate.v1.Concerns.other_maintenance:type_name -> quorate.v1.Maintenance
+	7,  // 25: quorate.v1.Concerns.rollouts_published:type_name -> quorate.v1.Concerns.RolloutsPublishedEntry
+	23, // 26: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
+	22, // 27: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
+	22, // 28: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
+	22, // 29: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
+	24, // 30: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
+	25, // 31: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
+	19, // 32: quorate.v1.Concerns.RolloutsPublishedEntry.value:type_name -> google.protobuf.Timestamp
+	0,  // 33: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
+	4,  // 34: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
+	34, // [34:35] is the sub-list for method output_type
+	33, // [33:34] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_overview_proto_init() }
@@ -917,7 +933,7 @@ func file_quorate_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_overview_proto_rawDesc), len(file_quorate_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
