@@ -187,7 +187,7 @@ type Member struct {
 	Refusals []*HandshakeRefusal `protobuf:"bytes,41,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// For people: why it and other members refuse each other; empty if they don't. It may answer even so.
 	Refused string `protobuf:"bytes,42,opt,name=refused,proto3" json:"refused,omitempty"`
-	// How long ago the member that was asked saw its process end. Absent where it runs, hangs, or is out of reach.
+	// How long ago the member that was asked saw its process end. Absent where it runs, hangs, is out of reach, or is not among the 32 that it watches.
 	EndedAge *durationpb.Duration `protobuf:"bytes,50,opt,name=ended_age,json=endedAge,proto3" json:"ended_age,omitempty"`
 	// For how long it is Recovering at least; 0 where only its self-test is outstanding. Absent where it is not Recovering, or its fault lasts.
 	RecoveryLeft *durationpb.Duration `protobuf:"bytes,51,opt,name=recovery_left,json=recoveryLeft,proto3" json:"recovery_left,omitempty"`
