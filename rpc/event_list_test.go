@@ -82,11 +82,11 @@ func TestWhoChangedWhat(t *testing.T) {
 		as("ada", maintain("m2", false), 7)
 		const endpoint = "endpoint_url of server m2 opc.tcp://127.0.0.1:4842 → opc.tcp://b:1, by ada"
 		for want, request := range map[string]*quoratev1.ListEventsRequest{
-			"maintenance ended, by ada; " + endpoint + "; Primary m2 → m1, by ada":                                        {Actor: "Ada"},
-			"in maintenance, by otto; Primary m2 → m1, by ada":                                                            {ByPeople: true, Since: &timestamppb.Timestamp{Seconds: 2 * 3600}, Until: &timestamppb.Timestamp{Seconds: 5 * 3600}},
-			"maintenance ended, by ada; in maintenance, by otto":                                                          {Kinds: []string{"maintenance_changed"}},
-			"mode WARM → NONE, and 1 more, by otto; Primary m2 → m1, by ada; set line-a added, and 2 more, by otto":       {ByPeople: true, Set: "line-a"},
-			"maintenance ended, by ada; " + endpoint + "; set line-b added, and 1 more, by otto; in maintenance, by otto": {ByPeople: true, Set: "line-b"},
+			"maintenance ended, by ada; " + endpoint + "; Primary m2 → m1, by ada":                                                 {Actor: "Ada"},
+			"in maintenance, by otto; Primary m2 → m1, by ada":                                                                     {ByPeople: true, Since: &timestamppb.Timestamp{Seconds: 2 * 3600}, Until: &timestamppb.Timestamp{Seconds: 5 * 3600}},
+			"maintenance ended, by ada; in maintenance, by otto":                                                                   {Kinds: []string{"maintenance_changed"}},
+			"mode WARM → NONE, and 1 more change, by otto; Primary m2 → m1, by ada; set line-a added, and 2 more changes, by otto": {ByPeople: true, Set: "line-a"},
+			"maintenance ended, by ada; " + endpoint + "; set line-b added, and 1 more change, by otto; in maintenance, by otto":   {ByPeople: true, Set: "line-b"},
 			"Primary m2 → m1, by ada": {Actor: "ada", Server: "m1"},
 			"":                        {Actor: "eve"},
 		} {

@@ -36,8 +36,10 @@ func (v *Line) tellPublished(g *quoratev1.Generation, d *quoratev1.TopologyDiffe
 		return
 	}
 	v.Set, v.Text = named(sets), phrases[0]
-	if more := len(phrases) - 1; more > 0 {
-		v.Text += fmt.Sprintf(", and %s more", Count(uint64(more)))
+	if more := len(phrases) - 1; more == 1 {
+		v.Text += ", and 1 more change"
+	} else if more > 1 {
+		v.Text += fmt.Sprintf(", and %s more changes", Count(uint64(more)))
 	}
 	v.Notes = phrases[1:min(len(phrases), mostPhrases)]
 	if len(phrases) > mostPhrases {

@@ -26,42 +26,45 @@ import (
 	"quorate/testkit"
 )
 
-// guarded is one member with mutual TLS on everything, and people of each role.
+// guarded is a group with mutual TLS on everything, and people of each role.
 type guarded struct {
 	t      *testing.T
 	url    string
 	grpc   string
 	people map[pki.Role]*pki.Credentials
+	// base is where its ports begin, and authority the folder of its certificates.
+	base      int
+	authority string
 }
 
-// configuration of the member; the address of each port is filled in.
-const configuration = `member: m1
+// configuration of a member; its id, the address of each port and the group are filled in.
+const configuration = `member: %[6]s
 site: plant.example
-dataDir: %[1]s/data
+dataDir: %[1]s/data-%[6]s
 raft: {address: 127.0.0.1:%[5]d}
 grpc: {address: 127.0.0.1:%[2]d}
 http: {address: 127.0.0.1:%[3]d}
 opcua: {address: 127.0.0.1:%[4]d}
-tls: {ca: %[1]s/pki/ca.pem, cert: %[1]s/pki/members/m1.pem, key: %[1]s/pki/members/m1.key}
-bootstrap: [{member: m1, raft: 127.0.0.1:%[5]d}]
+tls: {ca: %[1]s/pki/ca.pem, cert: %[1]s/pki/members/%[6]s.pem, key: %[1]s/pki/members/%[6]s.key}
+bootstrap: [%[7]s]
 `
 
-func startGuarded(t *testing.T) *guarded {
+// portsOfMember is how far the ports of one member are from those of the next.
+const portsOfMember = 4
+
+// startGuarded starts so many members, of which the first is asked.
+func startGuarded(t *testing.T, members int) *guarded {
 	t.Helper()
-	binary, err := devgroup.Built()
-	if err != nil {
-		t.Fatal(err)
-	}
 	base := testkit.Ports(t)
 	dir := t.TempDir()
 	authority := filepath.Join(dir, "pki")
 	if err := pki.Init(authority, "plant.example"); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := pki.Issue(authority, pki.IssueRequest{Member: "m1", Hosts: []string{"127.0.0.1"}}); err != nil {
-		t.Fatal(err)
+	g := &guarded{
+		t: t, url: fmt.Sprintf("https://127.0.0.1:%d", base+2), grpc: fmt.Sprintf("127.0.0.1:%d", base+1), people: make(map[pki.Role]*pki.Credentials),
+		base: base, authority: authority,
 	}
-	g := &guarded{t: t, url: fmt.Sprintf("https://127.0.0.1:%d", base+2), grpc: fmt.Sprintf("127.0.0.1:%d", base+1), people: make(map[pki.Role]*pki.Credentials)}
 	for role, name := range map[pki.Role]string{pki.RoleViewer: "vera", pki.RoleOperator: "otto", pki.RoleAdministrator: "anna"} {
 		cert, key, err := pki.Issue(authority, pki.IssueRequest{Person: name, Role: role})
 		if err != nil {
@@ -71,8 +74,29 @@ func startGuarded(t *testing.T) *guarded {
 			t.Fatal(err)
 		}
 	}
-	file := filepath.Join(dir, "m1.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, configuration, dir, base+1, base+2, base+3, base+4), 0o600); err != nil {
+	var group []string
+	for i := range members {
+		group = append(group, fmt.Sprintf("{member: m%d, raft: 127.0.0.1:%d}", i+1, base+i*portsOfMember+4))
+	}
+	for i := range members {
+		id, ports := fmt.Sprint("m", i+1), base+i*portsOfMember
+		if _, _, err := pki.Issue(authority, pki.IssueRequest{Member: id, Hosts: []string{"127.0.0.1"}}); err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(dir, id+".yaml")
+		if err := os.WriteFile(file, fmt.Appendf(nil, configuration, dir, ports+1, ports+2, ports+3, ports+4, id, strings.Join(group, ", ")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		startMember(t, file)
+	}
+	g.ready()
+	return g
+}
+
+func startMember(t *testing.T, file string) {
+	t.Helper()
+	binary, err := devgroup.Built()
+	if err != nil {
 		t.Fatal(err)
 	}
 	var log devgroup.Output
@@ -92,9 +116,6 @@ func startGuarded(t *testing.T) *guarded {
 			t.Logf("the member said:\n%s", log.String())
 		}
 	})
-	g.ready()
-	g.publish()
-	return g
 }
 
 // client asks as somebody of a role.
@@ -191,7 +212,8 @@ var forgeries = map[string]string{
 // TestRolesAreThoseOfTheCertificate asks a member with mutual TLS: what is offered goes with the role, and what is forged is refused by the services.
 func TestRolesAreThoseOfTheCertificate(t *testing.T) {
 	browser := startBrowser(t)
-	g := startGuarded(t)
+	g := startGuarded(t, 1)
+	g.publish()
 	set := "/ui/redundancy/line-a"
 	for role, name := range map[pki.Role]string{pki.RoleViewer: "vera", pki.RoleOperator: "otto", pki.RoleAdministrator: "anna"} {
 		page := g.do(role, http.MethodGet, set, "")
