@@ -95,10 +95,11 @@ func (f Filter) askedBy(e *quoratev1.Event) bool {
 	return !f.Request.GetByPeople() || byPerson(e)
 }
 
-// byPerson tells whether a person made a change. Instances and copy jobs may run under a person's certificate, and decide nothing.
+// byPerson tells whether a person made a change. Instances, adapters and copy jobs may run under a person's certificate, and decide nothing.
 func byPerson(e *quoratev1.Event) bool {
 	role := e.GetActor().GetRole()
 	return (role == "operator" || role == "administrator") && e.GetInstanceChanged() == nil &&
+		!slices.Contains([]string{"registering", "registered", "audited"}, e.GetAdapterChanged().GetChange()) &&
 		e.GetPartitionChanged().GetTransition() != quoratev1.PartitionTransition_PARTITION_TRANSITION_REPORT
 }
 

@@ -41,6 +41,7 @@ func TestChangesByPeopleAreTheirDecisions(t *testing.T) {
 	ada, step := &quoratev1.Actor{Name: "ada", Role: "operator"}, &quoratev1.Event_RolloutChanged{RolloutChanged: &quoratev1.Rollout{}}
 	report := &quoratev1.PartitionChange{Transition: quoratev1.PartitionTransition_PARTITION_TRANSITION_REPORT}
 	events := []*quoratev1.Event{
+		{Revision: 10, RequestId: "devices", Actor: ada, Body: &quoratev1.Event_AdapterChanged{AdapterChanged: &quoratev1.AdapterChange{Change: "registered"}}},
 		{Revision: 9, RequestId: "copy", Actor: ada, Body: &quoratev1.Event_PartitionChanged{PartitionChanged: report}},
 		{Revision: 8, RequestId: "gate", Actor: ada, Body: &quoratev1.Event_InstanceChanged{InstanceChanged: &quoratev1.InstanceChange{}}},
 		{Revision: 7, RequestId: "adapter", Actor: &quoratev1.Actor{Name: "dmi", Role: "adapter"}, Body: &quoratev1.Event_DevicesRemoved{}},
