@@ -58,7 +58,8 @@ func (p *plant) addSilentMember(id, address string) {
 // don't answer, which gives a page the most to say.
 func startLargePlant(t *testing.T) *plant {
 	t.Helper()
-	p := startPlant(t)
+	// The leader calls each silent member twice in this time.
+	p := startPlant(t, "raft.heartbeatTimeout=5s")
 	p.beginMigrations()
 	p.must("adapter", "add", long("adapter", 0))
 	p.must("device", "register", long("device", 0), "--adapter", long("adapter", 0), "--property", "hall="+long("hall", 0))
@@ -76,14 +77,17 @@ func startLargePlant(t *testing.T) *plant {
 		set := &quoratev1.RedundantSet{Id: long("set", i), Mode: "WARM", Policies: &quoratev1.RedundancyPolicies{MaxServers: 3}}
 		for j, role := range []string{"Primary", "Backup", "Backup"} {
 			id, host := long("server", 3*i+j), fmt.Sprintf("127.1.%d.%d", i, j+1)
-			server := &quoratev1.RedundantServer{Member: id, Role: role, ApplicationUri: "urn:plant:" + id, EndpointUrl: fmt.Sprintf("opc.tcp://%s:%d/%s", host, port+1, id)}
+			server := &quoratev1.RedundantServer{
+				Member: id, Role: role, ApplicationUri: "urn:plant:" + id,
+				EndpointUrl: fmt.Sprintf("opc.tcp://%s:%d/%s", host, port+1, id), HealthUrl: fmt.Sprintf("http://%s:%d/healthz", host, port+2),
+			}
 			switch running := demo.GetGeneration().GetTopology().GetSets()[0].GetServers(); {
 			case i > 0:
 				p.addSilentMember(id, fmt.Sprint(host, ":", port))
 			case j < len(running):
 				server = running[j]
 			default:
-				server.Member, server.EndpointUrl = "m3", p.Members[2].OPCUA
+				server.Member, server.EndpointUrl, server.HealthUrl = "m3", p.Members[2].OPCUA, p.url("m3", "/healthz")
 				server.ApplicationUri = strings.TrimSuffix(running[0].GetApplicationUri(), "m1") + "m3"
 			}
 			set.Servers = append(set.Servers, server)
