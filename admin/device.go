@@ -58,7 +58,6 @@ type (
 	deviceSummary struct {
 		Total  uint64
 		Levels []levelCount
-		Alerts []alert
 	}
 	// levelCount is how many devices have a level; Path leads to them.
 	levelCount struct {

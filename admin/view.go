@@ -47,10 +47,6 @@ type groupView struct {
 type alert struct {
 	Tone        tone
 	Title, Text string
-	// Since is when it began, if that is known.
-	Since instant
-	// Path leads to more, if there is any.
-	Path string
 }
 
 func newGroupView(member string, o *quoratev1.GetOverviewResponse, now time.Time) groupView {

@@ -59,7 +59,7 @@ func (p *plant) addSilentMember(id, address string) {
 func startLargePlant(t *testing.T) *plant {
 	t.Helper()
 	// The leader calls each silent member twice in this time.
-	p := startPlant(t, "raft.heartbeatTimeout=5s")
+	p := startPlant(t, "raft.heartbeatTimeout=3s")
 	p.beginMigrations()
 	p.must("adapter", "add", long("adapter", 0))
 	p.must("device", "register", long("device", 0), "--adapter", long("adapter", 0), "--property", "hall="+long("hall", 0))

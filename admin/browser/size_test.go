@@ -144,6 +144,9 @@ func troubleFirst(p *plant, b *tab) {
 	b.until(`document.querySelector(".sets").innerText.includes("Clients should use m1")`)
 
 	b.open(p.url("m1", "/ui/partitions"))
+	if top := eval[float64](b, `document.querySelector("h1").getBoundingClientRect().top / innerHeight`); top > 1 {
+		b.t.Errorf("the troubles push the page down by %.1f screens", top)
+	}
 	if rows := b.rows(".migrations"); len(rows) < 2 || rows[0] != long("tank", largeMigrations) || rows[1] != long("tank", largeMigrations-1) {
 		b.t.Errorf("those in cutover are not first: %v", rows)
 	}
