@@ -111,7 +111,7 @@ func everyPage(p *plant, b *tab) {
 		}
 	}
 	b.t.Logf("%d pages", len(queue))
-	for _, kind := range []string{"/ui/topology", "/ui/redundancy/NAME/maintenance", "/ui/partitions/abort", "/ui/partitions/id/NAME/begin"} {
+	for _, kind := range []string{"/ui/topology", "/ui/alarms", "/ui/words", "/ui/redundancy/NAME/maintenance", "/ui/partitions/abort", "/ui/partitions/id/NAME/begin"} {
 		if !seen[kind] {
 			b.t.Errorf("no link led to %s", kind)
 		}
