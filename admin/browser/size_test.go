@@ -49,7 +49,7 @@ const sticksOut = `(() => {
 const sharedNames = `(() => {
 	const seen = new Map(), shared = new Set();
 	const within = document.querySelector("dialog[open]") ?? document;
-	[...within.querySelectorAll("a[href], button:enabled, input[type=checkbox]")].filter((e) => e.checkVisibility()).forEach((e, i) => {
+	[...within.querySelectorAll("a[href], button:enabled, input[type=checkbox]")].filter((e) => e.checkVisibility() && !e.ariaHidden).forEach((e, i) => {
 		const name = (e.ariaLabel || e.labels?.[0]?.textContent || e.textContent).replace(/\s+/g, " ").trim();
 		const does = e.href ?? e.getAttribute("popovertarget") ?? i;
 		if (!name) shared.add("no name: " + e.outerHTML.slice(0, 200));

@@ -37,7 +37,7 @@ func TestAbortsAreBoundToTheListedEpochs(t *testing.T) {
 		}
 		return nil
 	}}, listed, "r", "")
-	if len(result.aborted) != 999 || !slices.Equal(result.movedOn, []string{"p7"}) || result.failure != nil || exitCode(result.stale) != 3 {
+	if len(result.aborted) != 999 || !slices.Equal(result.movedOn, []string{"p7"}) || result.failure != nil || status.Code(result.stale) != codes.Aborted {
 		t.Errorf("%d aborted, moved on %v: %v, %v", len(result.aborted), result.movedOn, result.stale, result.failure)
 	}
 
