@@ -101,7 +101,7 @@ var arrows = []struct {
 	{"opcua/client", []string{"opcua/appcert", "opcua/session", "opcua/wire"}, "the OPC UA client knows nothing of Quorate"},
 	{"opcua/endpoint", []string{"proto", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "opcua"}, "rpc, opcua and admin do not import each other"},
 	{"rpc", []string{"proto", "story", "loopback", "fsm", "node", "redundancy", "origins", "gateway", "telemetry", "pki", "places"}, "rpc, opcua and admin do not import each other"},
-	{"admin", []string{"glossary", "proto", "story", "advice", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
+	{"admin", []string{"proto", "advice", "story", "glossary", "input", "clock", "pki"}, "the page knows the group by its services alone, like everybody else, and its visitors by who they are; rpc, opcua and admin do not import each other"},
 	{"admin/browser", []string{"proto", "devgroup", "pki"}, "browser tests know members by their public APIs only"},
 	{"devgroup", []string{"proto"}, "it knows members by their public APIs and processes alone"},
 	{"jepsen/wire", nil, "it knows packets"},

@@ -153,8 +153,12 @@ func TestHeadersAndFiles(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
+	editor, err := templateFiles.ReadFile("templates/topology.html")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, file := range assets {
-		if !strings.Contains(page.body, assetURL(name)) {
+		if !strings.Contains(page.body, assetURL(name)) && !strings.Contains(string(editor), `{{asset "`+name+`"}}`) {
 			t.Errorf("%s is not used", name)
 		}
 		got := s.get(t, assetURL(name))

@@ -48,7 +48,7 @@ func (c *candidacy) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 
 // RequestPreVote implements raft.WithPreVote. Only elections for silence begin with it: hand-overs and successions never wait here.
 func (c *candidacy) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !c.hasVote() || !c.silenceLasts() {
+	if !c.hasVote() || !c.staysUnheard() {
 		return nil
 	}
 	err := c.Transport.RequestPreVote(id, target, args, resp)
@@ -66,8 +66,8 @@ func (c *candidacy) hasVote() bool {
 	}
 }
 
-// silenceLasts waits for the grace that this member's own stalls call for, and says whether nobody was heard meanwhile.
-func (c *candidacy) silenceLasts() bool {
+// staysUnheard waits for the grace that this member's own stalls call for, and says whether nobody was heard meanwhile.
+func (c *candidacy) staysUnheard() bool {
 	n := c.n
 	contact := n.raft.LastContact()
 	if deposed := n.deposed.Load(); contact.IsZero() || deposed != nil && contact.Equal(*deposed) {

@@ -223,8 +223,8 @@ func (w *Watch) place(h *history) error {
 // means progress: nothing happened for Limits.WatchProgress. A *CompactedError ends the watch: the watcher fell behind what is kept, or this member
 // took over a snapshot.
 func (w *Watch) Next(ctx context.Context) (events []*quoratev1.Event, revision uint64, err error) {
-	silence := time.NewTimer(w.silent)
-	defer silence.Stop()
+	progress := time.NewTimer(w.silent)
+	defer progress.Stop()
 	h := w.node.machine.events
 	for {
 		if err := w.node.usable("watch"); err != nil {
@@ -240,7 +240,7 @@ func (w *Watch) Next(ctx context.Context) (events []*quoratev1.Event, revision u
 		}
 		select {
 		case <-grown:
-		case <-silence.C:
+		case <-progress.C:
 			return nil, revision, nil
 		case <-w.closed:
 			return nil, 0, &Error{Op: "watch", Kind: Shutdown}
