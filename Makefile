@@ -171,8 +171,8 @@ bench-siege: build ## Attack a group in every way, and measure what others feel 
 bench-failover: build ## From a publish or a kill to what clients notice: levels, swaps and fail-overs of three processes.
 	$(GO) run ./bench/failover -quorate $(BIN)/quorate $(ARGS)
 
-bench-page: chromium $(BROWSER)/node_modules/.installed ## From a change of level to the open pages of three members, and from a kill to the page at another. Fails beyond a second.
-	$(GO) test -count 1 -v ./$(BROWSER) -run 'TestEveryPageShowsAFlipWithinASecond|TestAPageOutlivesItsMember' -exact
+bench-page: chromium $(BROWSER)/node_modules/.installed ## From a change of level to the open pages of three members, and from a kill to the page's advice. Fails beyond a second.
+	$(GO) test -count 1 -v ./$(BROWSER) -run 'WithinASecond|TestAPageOutlivesItsMember' -exact
 
 # As root, on a machine with loop devices, FUSE and TUN. Everything that it makes is inside namespaces of its own, and goes with it.
 chaos: build lab-tools ## Break a group in every way for 10 minutes, and judge what its clients saw. CHAOS_ARGS is passed through: --duration 2m --seed 7.

@@ -84,7 +84,7 @@ func (p plant) gateway() {
 }
 
 func (p plant) loseSource(id string) {
-	p.member(id).LostSources = map[string]*quoratev1.SourceState{"tanks": {Url: "opc.tcp://plc", Error: "connection refused", Since: timestamppb.New(night.Add(-time.Minute))}}
+	p.member(id).LostSources = []*quoratev1.SourceState{{Source: "tanks", Url: "opc.tcp://plc", Error: "connection refused", Since: timestamppb.New(night.Add(-time.Minute))}}
 }
 
 func (p plant) maintain(id string, back time.Duration) {

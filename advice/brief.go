@@ -43,9 +43,10 @@ func Brief(all []Trouble) []Entry {
 		for _, like := range fold(after) {
 			t := merge(like)
 			// What gives clients a server again comes before mending the cause, which mends the rest.
-			if t.Kind == NobodyHealthy {
+			switch t.Kind {
+			case NobodyHealthy:
 				first = append(first, t.Next...)
-			} else if t.Kind == MemberWaits {
+			case MemberWaits:
 				e.Next = slices.Concat(e.Next, t.Next)
 			}
 			t.Next = nil

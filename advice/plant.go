@@ -9,6 +9,16 @@ import (
 	quoratev1 "quorate/proto/quorate/v1"
 )
 
+// lostSource returns nil unless the member fails to reach that source.
+func lostSource(m *quoratev1.Member, id string) *quoratev1.SourceState {
+	for _, state := range m.GetLostSources() {
+		if state.GetSource() == id {
+			return state
+		}
+	}
+	return nil
+}
+
 func sourceKey(set *quoratev1.RedundantSet, source *quoratev1.Source) string {
 	return key(SourceLost, set.GetId()+"/"+source.GetId())
 }
@@ -29,7 +39,7 @@ func (g *group) sourceTroubles(set *quoratev1.RedundantSet) (all []Trouble) {
 		var lost, others []string
 		var first *quoratev1.SourceState
 		for _, s := range set.GetServers() {
-			if state := g.members[s.GetMember()].GetLostSources()[id]; state != nil {
+			if state := lostSource(g.members[s.GetMember()], id); state != nil {
 				lost, first, t.Since = append(lost, s.GetMember()), cmp.Or(first, state), earlier(t.Since, timeOf(state.GetSince()))
 			} else if !g.silent(s.GetMember()) {
 				others = append(others, s.GetMember())

@@ -106,7 +106,12 @@ func (g *group) heir(r *quoratev1.Rollout) string {
 
 // lastProgress is when a roll-out was published, or when the last of its applies began or ended; zero if that is not known.
 func (g *group) lastProgress(r *quoratev1.Rollout) time.Time {
-	at := timeOf(g.GetConcerns().GetRolloutsPublished()[r.GetSet()])
+	var at time.Time
+	for _, published := range g.GetConcerns().GetRolloutsPublished() {
+		if published.GetSet() == r.GetSet() {
+			at = timeOf(published.GetAt())
+		}
+	}
 	for _, s := range r.GetServers() {
 		if s.GetBegunAt() != nil {
 			at = later(at, timeOf(s.GetBegunAt()).Add(max(s.GetEnded().AsDuration()-s.GetBegun().AsDuration(), 0)))

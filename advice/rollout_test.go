@@ -44,7 +44,7 @@ func TestARolloutThatWaitsSaysForWhomSinceWhenAndWhatHelps(t *testing.T) {
 	} {
 		p := newPlant(1)
 		p.rollOut(quoratev1.RolloutState_ROLLOUT_STATE_RUNNING, quoratev1.ApplyState_APPLY_STATE_PENDING)
-		p.Concerns.RolloutsPublished = map[string]*timestamppb.Timestamp{"line-a": timestamppb.New(night.Add(-10 * time.Minute))}
+		p.Concerns.RolloutsPublished = []*quoratev1.RolloutPublished{{Set: "line-a", At: timestamppb.New(night.Add(-10 * time.Minute))}}
 		c.do(p)
 		got := Trouble{Since: night}
 		if held := HeldUp(p.GetOverviewResponse, night); len(held) > 0 {

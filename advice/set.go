@@ -143,7 +143,7 @@ func (g *group) degraded(set *quoratev1.RedundantSet, m *quoratev1.Member) (Trou
 		step.Text = fmt.Sprintf("After a change of roles that takes up to %s. If it stays, check the network between %s and the leader.", span(leaseWait(set)), id)
 	case bandNoSource:
 		for _, source := range set.GetSources() {
-			if m.GetLostSources()[source.GetId()] != nil {
+			if lostSource(m, source.GetId()) != nil {
 				t.Cause = cmp.Or(t.Cause, sourceKey(set, source))
 			}
 		}

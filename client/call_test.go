@@ -36,7 +36,7 @@ func TestEveryMethodHasItsKind(t *testing.T) {
 		"TransferLeadership": once, "AddLearner": once, "InitGroup": once, "ReplaceMember": once, "PromoteMember": once, "RemoveMember": once, "RenewGate": renewal, "PlanTopology": read,
 		"ReportHeartbeats": report, "ReportLevels": report, "ConfirmDevices": report, "AnswerAudit": report,
 		"ListFiles": files, "StatFile": files, "RouteFile": files, "GetOriginHealth": files, "CheckOrigins": files,
-		"BrowseTags": files, "CheckSources": files, "DiffSource": files, "PlanSources": files, "GetRight": once,
+		"BrowseTags": files, "CheckSources": files, "DiffSource": files, "PlanSources": files, "GetRight": once, "TestAlarm": once,
 	}
 	seen := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("quorate.v1", func(file protoreflect.FileDescriptor) bool {

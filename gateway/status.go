@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -164,12 +165,15 @@ func (in *Inspector) States() map[string]*quoratev1.SourceState {
 }
 
 // Lost is States of the sources that this member has tried and fails to reach.
-func (in *Inspector) Lost() map[string]*quoratev1.SourceState {
+func (in *Inspector) Lost() (lost []*quoratev1.SourceState) {
 	states := in.States()
-	maps.DeleteFunc(states, func(_ string, s *quoratev1.SourceState) bool {
-		return s.GetState() != StateLost && (s.GetState() != StateConnecting || s.GetError() == "")
-	})
-	return states
+	for _, id := range slices.Sorted(maps.Keys(states)) {
+		if s := states[id]; s.GetState() == StateLost || s.GetState() == StateConnecting && s.GetError() != "" {
+			s.Source = id
+			lost = append(lost, s)
+		}
+	}
+	return lost
 }
 
 func (in *Inspector) stateOf(l *link) *quoratev1.SourceState {

@@ -84,6 +84,7 @@ func FieldOf(message protoreflect.MessageDescriptor, key string) protoreflect.Fi
 	return message.Fields().ByTextName(key)
 }
 
+// IsDuration says whether a field is a google.protobuf.Duration.
 func IsDuration(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Duration"
 }
@@ -187,6 +188,7 @@ func orTop(path string) string {
 	return path
 }
 
+// KnownKeys lists the keys that a message takes, for an error.
 func KnownKeys(message protoreflect.MessageDescriptor) string {
 	names := make([]string, message.Fields().Len())
 	for i := range names {

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"quorate/fsm"
 	quoratev1 "quorate/proto/quorate/v1"
 )
@@ -49,12 +47,11 @@ func concernsOf(state *fsm.State, members []*quoratev1.Member, asked string, now
 	return c
 }
 
-// rolloutsPublished is when the running roll-outs began, by their sets. That may be generations ago.
-func rolloutsPublished(state *fsm.State) map[string]*timestamppb.Timestamp {
-	published := make(map[string]*timestamppb.Timestamp)
+// rolloutsPublished is when the running roll-outs began. That may be generations ago.
+func rolloutsPublished(state *fsm.State) (published []*quoratev1.RolloutPublished) {
 	for _, r := range state.Rollouts() {
 		if g, _ := state.Generation(r.GetGeneration()); r.GetState() == quoratev1.RolloutState_ROLLOUT_STATE_RUNNING && g.GetPublishedAt() != nil {
-			published[r.GetSet()] = g.GetPublishedAt()
+			published = append(published, &quoratev1.RolloutPublished{Set: r.GetSet(), At: g.GetPublishedAt()})
 		}
 	}
 	return published

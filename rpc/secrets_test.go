@@ -40,7 +40,7 @@ func (j *logBuffer) String() string {
 // TestSecretsAreMarked finds fields whose name says what they are, and holds to what withoutSecrets relies on.
 func TestSecretsAreMarked(t *testing.T) {
 	telling := regexp.MustCompile(`session|secret|password|token|private|key$`)
-	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|ApplyLease\.key|(Private)?PropertiesEntry\.key|private_properties)$`) // Private properties: TestPrivatePropertiesAreNotForViewers.
+	harmless := regexp.MustCompile(`\.(page_token|next_page_token|PageSelection\.token|(ApplyLease|AlarmCause)\.key|(Private)?PropertiesEntry\.key|private_properties)$`) // Private properties: TestPrivatePropertiesAreNotForViewers.
 	// An origin has the names of secrets, and the public half of an S3 key: TestMisplacedPasswordGoesNowhere.
 	// So has a source the name of one.
 	names := regexp.MustCompile(`(Origin|\.Source)\.(\w+_secret|access_key)$`)

@@ -195,8 +195,8 @@ type Member struct {
 	RecoverDwell *durationpb.Duration `protobuf:"bytes,52,opt,name=recover_dwell,json=recoverDwell,proto3" json:"recover_dwell,omitempty"`
 	// How long its probes take to find a server unreachable.
 	ProbePatience *durationpb.Duration `protobuf:"bytes,53,opt,name=probe_patience,json=probePatience,proto3" json:"probe_patience,omitempty"`
-	// The sources of its set that it fails to reach, by their ids.
-	LostSources map[string]*SourceState `protobuf:"bytes,54,rep,name=lost_sources,json=lostSources,proto3" json:"lost_sources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The sources of its set that it fails to reach, in order of their ids.
+	LostSources []*SourceState `protobuf:"bytes,54,rep,name=lost_sources,json=lostSources,proto3" json:"lost_sources,omitempty"`
 	// The first 64 origins that it finds unhealthy.
 	UnhealthyOrigins []*OriginHealth `protobuf:"bytes,55,rep,name=unhealthy_origins,json=unhealthyOrigins,proto3" json:"unhealthy_origins,omitempty"`
 	// When the leader heard it last, if it is not reachable and the group has recorded its silence: that takes a quorum, and a few seconds.
@@ -499,7 +499,7 @@ func (x *Member) GetProbePatience() *durationpb.Duration {
 	return nil
 }
 
-func (x *Member) GetLostSources() map[string]*SourceState {
+func (x *Member) GetLostSources() []*SourceState {
 	if x != nil {
 		return x.LostSources
 	}
@@ -1500,7 +1500,7 @@ type InitGroupRequest_Voter struct {
 
 func (x *InitGroupRequest_Voter) Reset() {
 	*x = InitGroupRequest_Voter{}
-	mi := &file_quorate_v1_member_proto_msgTypes[19]
+	mi := &file_quorate_v1_member_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1512,7 @@ func (x *InitGroupRequest_Voter) String() string {
 func (*InitGroupRequest_Voter) ProtoMessage() {}
 
 func (x *InitGroupRequest_Voter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_member_proto_msgTypes[19]
+	mi := &file_quorate_v1_member_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1547,7 @@ var File_quorate_v1_member_proto protoreflect.FileDescriptor
 const file_quorate_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/member.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15quorate/v1/file.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/source.proto\"\xee\x0e\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15quorate/v1/file.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a\x17quorate/v1/source.proto\"\x89\x0e\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\bsuffrage\x18\x02 \x01(\x0e2\x14.quorate.v1.SuffrageR\bsuffrage\x12\x16\n" +
@@ -1587,17 +1587,14 @@ const file_quorate_v1_member_proto_rawDesc = "" +
 	"\tended_age\x182 \x01(\v2\x19.google.protobuf.DurationR\bendedAge\x12>\n" +
 	"\rrecovery_left\x183 \x01(\v2\x19.google.protobuf.DurationR\frecoveryLeft\x12>\n" +
 	"\rrecover_dwell\x184 \x01(\v2\x19.google.protobuf.DurationR\frecoverDwell\x12@\n" +
-	"\x0eprobe_patience\x185 \x01(\v2\x19.google.protobuf.DurationR\rprobePatience\x12F\n" +
-	"\flost_sources\x186 \x03(\v2#.quorate.v1.Member.LostSourcesEntryR\vlostSources\x12E\n" +
+	"\x0eprobe_patience\x185 \x01(\v2\x19.google.protobuf.DurationR\rprobePatience\x12:\n" +
+	"\flost_sources\x186 \x03(\v2\x17.quorate.v1.SourceStateR\vlostSources\x12E\n" +
 	"\x11unhealthy_origins\x187 \x03(\v2\x18.quorate.v1.OriginHealthR\x10unhealthyOrigins\x12=\n" +
 	"\fsilent_since\x18< \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x12'\n" +
 	"\x0fapplication_uri\x18F \x01(\tR\x0eapplicationUri\x12\x1d\n" +
 	"\n" +
 	"health_url\x18G \x01(\tR\thealthUrl\x12$\n" +
-	"\x0etold_no_leader\x18U \x01(\bR\ftoldNoLeader\x1aW\n" +
-	"\x10LostSourcesEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.quorate.v1.SourceStateR\x05value:\x028\x01B\x10\n" +
+	"\x0etold_no_leader\x18U \x01(\bR\ftoldNoLeaderB\x10\n" +
 	"\x0e_service_level\"\xd4\x01\n" +
 	"\x11MemberCertificate\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12\x18\n" +
@@ -1701,7 +1698,7 @@ func file_quorate_v1_member_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_member_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_quorate_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_quorate_v1_member_proto_goTypes = []any{
 	(Suffrage)(0),                      // 0: quorate.v1.Suffrage
 	(DataState)(0),                     // 1: quorate.v1.DataState
@@ -1723,32 +1720,31 @@ var file_quorate_v1_member_proto_goTypes = []any{
 	(*ReplaceMemberResponse)(nil),      // 17: quorate.v1.ReplaceMemberResponse
 	(*InitGroupRequest)(nil),           // 18: quorate.v1.InitGroupRequest
 	(*InitGroupResponse)(nil),          // 19: quorate.v1.InitGroupResponse
-	nil,                                // 20: quorate.v1.Member.LostSourcesEntry
-	(*InitGroupRequest_Voter)(nil),     // 21: quorate.v1.InitGroupRequest.Voter
-	(*durationpb.Duration)(nil),        // 22: google.protobuf.Duration
+	(*InitGroupRequest_Voter)(nil),     // 20: quorate.v1.InitGroupRequest.Voter
+	(*durationpb.Duration)(nil),        // 21: google.protobuf.Duration
+	(*SourceState)(nil),                // 22: quorate.v1.SourceState
 	(*OriginHealth)(nil),               // 23: quorate.v1.OriginHealth
 	(*timestamppb.Timestamp)(nil),      // 24: google.protobuf.Timestamp
 	(*ReadOptions)(nil),                // 25: quorate.v1.ReadOptions
 	(*ResponseHeader)(nil),             // 26: quorate.v1.ResponseHeader
-	(*SourceState)(nil),                // 27: quorate.v1.SourceState
 }
 var file_quorate_v1_member_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.Member.suffrage:type_name -> quorate.v1.Suffrage
-	22, // 1: quorate.v1.Member.leader_contact_age:type_name -> google.protobuf.Duration
+	21, // 1: quorate.v1.Member.leader_contact_age:type_name -> google.protobuf.Duration
 	5,  // 2: quorate.v1.Member.peers:type_name -> quorate.v1.PeerStatus
-	22, // 3: quorate.v1.Member.serving_lease:type_name -> google.protobuf.Duration
+	21, // 3: quorate.v1.Member.serving_lease:type_name -> google.protobuf.Duration
 	1,  // 4: quorate.v1.Member.data_state:type_name -> quorate.v1.DataState
 	3,  // 5: quorate.v1.Member.certificates:type_name -> quorate.v1.MemberCertificate
 	4,  // 6: quorate.v1.Member.refusals:type_name -> quorate.v1.HandshakeRefusal
-	22, // 7: quorate.v1.Member.ended_age:type_name -> google.protobuf.Duration
-	22, // 8: quorate.v1.Member.recovery_left:type_name -> google.protobuf.Duration
-	22, // 9: quorate.v1.Member.recover_dwell:type_name -> google.protobuf.Duration
-	22, // 10: quorate.v1.Member.probe_patience:type_name -> google.protobuf.Duration
-	20, // 11: quorate.v1.Member.lost_sources:type_name -> quorate.v1.Member.LostSourcesEntry
+	21, // 7: quorate.v1.Member.ended_age:type_name -> google.protobuf.Duration
+	21, // 8: quorate.v1.Member.recovery_left:type_name -> google.protobuf.Duration
+	21, // 9: quorate.v1.Member.recover_dwell:type_name -> google.protobuf.Duration
+	21, // 10: quorate.v1.Member.probe_patience:type_name -> google.protobuf.Duration
+	22, // 11: quorate.v1.Member.lost_sources:type_name -> quorate.v1.SourceState
 	23, // 12: quorate.v1.Member.unhealthy_origins:type_name -> quorate.v1.OriginHealth
 	24, // 13: quorate.v1.Member.silent_since:type_name -> google.protobuf.Timestamp
 	24, // 14: quorate.v1.MemberCertificate.not_after:type_name -> google.protobuf.Timestamp
-	22, // 15: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
+	21, // 15: quorate.v1.PeerStatus.last_seen_age:type_name -> google.protobuf.Duration
 	25, // 16: quorate.v1.ListMembersRequest.read:type_name -> quorate.v1.ReadOptions
 	26, // 17: quorate.v1.ListMembersResponse.header:type_name -> quorate.v1.ResponseHeader
 	2,  // 18: quorate.v1.ListMembersResponse.members:type_name -> quorate.v1.Member
@@ -1758,28 +1754,27 @@ var file_quorate_v1_member_proto_depIdxs = []int32{
 	26, // 22: quorate.v1.PromoteMemberResponse.header:type_name -> quorate.v1.ResponseHeader
 	26, // 23: quorate.v1.RemoveMemberResponse.header:type_name -> quorate.v1.ResponseHeader
 	26, // 24: quorate.v1.ReplaceMemberResponse.header:type_name -> quorate.v1.ResponseHeader
-	21, // 25: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
+	20, // 25: quorate.v1.InitGroupRequest.voters:type_name -> quorate.v1.InitGroupRequest.Voter
 	26, // 26: quorate.v1.InitGroupResponse.header:type_name -> quorate.v1.ResponseHeader
-	27, // 27: quorate.v1.Member.LostSourcesEntry.value:type_name -> quorate.v1.SourceState
-	6,  // 28: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
-	8,  // 29: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
-	18, // 30: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
-	16, // 31: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
-	10, // 32: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
-	12, // 33: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
-	14, // 34: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
-	7,  // 35: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
-	9,  // 36: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
-	19, // 37: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
-	17, // 38: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
-	11, // 39: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
-	13, // 40: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
-	15, // 41: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	6,  // 27: quorate.v1.MemberService.ListMembers:input_type -> quorate.v1.ListMembersRequest
+	8,  // 28: quorate.v1.MemberService.TransferLeadership:input_type -> quorate.v1.TransferLeadershipRequest
+	18, // 29: quorate.v1.MemberService.InitGroup:input_type -> quorate.v1.InitGroupRequest
+	16, // 30: quorate.v1.MemberService.ReplaceMember:input_type -> quorate.v1.ReplaceMemberRequest
+	10, // 31: quorate.v1.MemberService.AddLearner:input_type -> quorate.v1.AddLearnerRequest
+	12, // 32: quorate.v1.MemberService.PromoteMember:input_type -> quorate.v1.PromoteMemberRequest
+	14, // 33: quorate.v1.MemberService.RemoveMember:input_type -> quorate.v1.RemoveMemberRequest
+	7,  // 34: quorate.v1.MemberService.ListMembers:output_type -> quorate.v1.ListMembersResponse
+	9,  // 35: quorate.v1.MemberService.TransferLeadership:output_type -> quorate.v1.TransferLeadershipResponse
+	19, // 36: quorate.v1.MemberService.InitGroup:output_type -> quorate.v1.InitGroupResponse
+	17, // 37: quorate.v1.MemberService.ReplaceMember:output_type -> quorate.v1.ReplaceMemberResponse
+	11, // 38: quorate.v1.MemberService.AddLearner:output_type -> quorate.v1.AddLearnerResponse
+	13, // 39: quorate.v1.MemberService.PromoteMember:output_type -> quorate.v1.PromoteMemberResponse
+	15, // 40: quorate.v1.MemberService.RemoveMember:output_type -> quorate.v1.RemoveMemberResponse
+	34, // [34:41] is the sub-list for method output_type
+	27, // [27:34] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_member_proto_init() }
@@ -1798,7 +1793,7 @@ func file_quorate_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_member_proto_rawDesc), len(file_quorate_v1_member_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

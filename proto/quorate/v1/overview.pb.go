@@ -478,8 +478,8 @@ type Concerns struct {
 	// Of the sets that the request left out: the unfinished roll-outs, and the maintenance.
 	OtherRollouts    []*Rollout     `protobuf:"bytes,5,rep,name=other_rollouts,json=otherRollouts,proto3" json:"other_rollouts,omitempty"`
 	OtherMaintenance []*Maintenance `protobuf:"bytes,6,rep,name=other_maintenance,json=otherMaintenance,proto3" json:"other_maintenance,omitempty"`
-	// When the generation of each running roll-out was published, by its set.
-	RolloutsPublished map[string]*timestamppb.Timestamp `protobuf:"bytes,20,rep,name=rollouts_published,json=rolloutsPublished,proto3" json:"rollouts_published,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// One for each running roll-out.
+	RolloutsPublished []*RolloutPublished `protobuf:"bytes,20,rep,name=rollouts_published,json=rolloutsPublished,proto3" json:"rollouts_published,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -556,9 +556,62 @@ func (x *Concerns) GetOtherMaintenance() []*Maintenance {
 	return nil
 }
 
-func (x *Concerns) GetRolloutsPublished() map[string]*timestamppb.Timestamp {
+func (x *Concerns) GetRolloutsPublished() []*RolloutPublished {
 	if x != nil {
 		return x.RolloutsPublished
+	}
+	return nil
+}
+
+// RolloutPublished says when the generation was published that a set rolls out.
+type RolloutPublished struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Set           string                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolloutPublished) Reset() {
+	*x = RolloutPublished{}
+	mi := &file_quorate_v1_overview_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolloutPublished) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolloutPublished) ProtoMessage() {}
+
+func (x *RolloutPublished) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_overview_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolloutPublished.ProtoReflect.Descriptor instead.
+func (*RolloutPublished) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RolloutPublished) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *RolloutPublished) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
 	}
 	return nil
 }
@@ -592,7 +645,7 @@ type PartitionOverview struct {
 
 func (x *PartitionOverview) Reset() {
 	*x = PartitionOverview{}
-	mi := &file_quorate_v1_overview_proto_msgTypes[6]
+	mi := &file_quorate_v1_overview_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +657,7 @@ func (x *PartitionOverview) String() string {
 func (*PartitionOverview) ProtoMessage() {}
 
 func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_overview_proto_msgTypes[6]
+	mi := &file_quorate_v1_overview_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +670,7 @@ func (x *PartitionOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionOverview.ProtoReflect.Descriptor instead.
 func (*PartitionOverview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_overview_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PartitionOverview) GetPartitionCount() uint64 {
@@ -786,18 +839,18 @@ const file_quorate_v1_overview_proto_rawDesc = "" +
 	"partitions\x120\n" +
 	"\bconcerns\x182 \x01(\v2\x14.quorate.v1.ConcernsR\bconcerns\x12/\n" +
 	"\bsilences\x18< \x03(\v2\x13.quorate.v1.SilenceR\bsilences\x12H\n" +
-	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\x90\x04\n" +
+	"\x12history_kept_since\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x10historyKeptSince\"\x9f\x03\n" +
 	"\bConcerns\x12/\n" +
 	"\badapters\x18\x01 \x03(\v2\x13.quorate.v1.AdapterR\badapters\x12,\n" +
 	"\aorigins\x18\x02 \x03(\v2\x12.quorate.v1.OriginR\aorigins\x12)\n" +
 	"\x10stuck_migrations\x18\x03 \x01(\x04R\x0fstuckMigrations\x12:\n" +
 	"\rlongest_stuck\x18\x04 \x01(\v2\x15.quorate.v1.PartitionR\flongestStuck\x12:\n" +
 	"\x0eother_rollouts\x18\x05 \x03(\v2\x13.quorate.v1.RolloutR\rotherRollouts\x12D\n" +
-	"\x11other_maintenance\x18\x06 \x03(\v2\x17.quorate.v1.MaintenanceR\x10otherMaintenance\x12Z\n" +
-	"\x12rollouts_published\x18\x14 \x03(\v2+.quorate.v1.Concerns.RolloutsPublishedEntryR\x11rolloutsPublished\x1a`\n" +
-	"\x16RolloutsPublishedEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
-	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\xed\x05\n" +
+	"\x11other_maintenance\x18\x06 \x03(\v2\x17.quorate.v1.MaintenanceR\x10otherMaintenance\x12K\n" +
+	"\x12rollouts_published\x18\x14 \x03(\v2\x1c.quorate.v1.RolloutPublishedR\x11rolloutsPublished\"P\n" +
+	"\x10RolloutPublished\x12\x10\n" +
+	"\x03set\x18\x01 \x01(\tR\x03set\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xed\x05\n" +
 	"\x11PartitionOverview\x12'\n" +
 	"\x0fpartition_count\x18\x01 \x01(\x04R\x0epartitionCount\x12'\n" +
 	"\x0fplacement_count\x18\x02 \x01(\x04R\x0eplacementCount\x12'\n" +
@@ -845,8 +898,8 @@ var file_quorate_v1_overview_proto_goTypes = []any{
 	(*PageSelection)(nil),         // 3: quorate.v1.PageSelection
 	(*GetOverviewResponse)(nil),   // 4: quorate.v1.GetOverviewResponse
 	(*Concerns)(nil),              // 5: quorate.v1.Concerns
-	(*PartitionOverview)(nil),     // 6: quorate.v1.PartitionOverview
-	nil,                           // 7: quorate.v1.Concerns.RolloutsPublishedEntry
+	(*RolloutPublished)(nil),      // 6: quorate.v1.RolloutPublished
+	(*PartitionOverview)(nil),     // 7: quorate.v1.PartitionOverview
 	(*ReadOptions)(nil),           // 8: quorate.v1.ReadOptions
 	(PartitionPhase)(0),           // 9: quorate.v1.PartitionPhase
 	(*ResponseHeader)(nil),        // 10: quorate.v1.ResponseHeader
@@ -883,7 +936,7 @@ var file_quorate_v1_overview_proto_depIdxs = []int32{
 	15, // 13: quorate.v1.GetOverviewResponse.leases:type_name -> quorate.v1.ApplyLease
 	16, // 14: quorate.v1.GetOverviewResponse.maintenance:type_name -> quorate.v1.Maintenance
 	17, // 15: quorate.v1.GetOverviewResponse.level_changes:type_name -> quorate.v1.LevelChange
-	6,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
+	7,  // 16: quorate.v1.GetOverviewResponse.partitions:type_name -> quorate.v1.PartitionOverview
 	5,  // 17: quorate.v1.GetOverviewResponse.concerns:type_name -> quorate.v1.Concerns
 	18, // 18: quorate.v1.GetOverviewResponse.silences:type_name -> quorate.v1.Silence
 	19, // 19: quorate.v1.GetOverviewResponse.history_kept_since:type_name -> google.protobuf.Timestamp
@@ -892,14 +945,14 @@ var file_quorate_v1_overview_proto_depIdxs = []int32{
 	22, // 22: quorate.v1.Concerns.longest_stuck:type_name -> quorate.v1.Partition
 	13, // 23: quorate.v1.Concerns.other_rollouts:type_name -> quorate.v1.Rollout
 	16, // 24: quorate.v1.Concerns.other_maintenance:type_name -> quorate.v1.Maintenance
-	7,  // 25: quorate.v1.Concerns.rollouts_published:type_name -> quorate.v1.Concerns.RolloutsPublishedEntry
-	23, // 26: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
-	22, // 27: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
-	22, // 28: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
-	22, // 29: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
-	24, // 30: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
-	25, // 31: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
-	19, // 32: quorate.v1.Concerns.RolloutsPublishedEntry.value:type_name -> google.protobuf.Timestamp
+	6,  // 25: quorate.v1.Concerns.rollouts_published:type_name -> quorate.v1.RolloutPublished
+	19, // 26: quorate.v1.RolloutPublished.at:type_name -> google.protobuf.Timestamp
+	23, // 27: quorate.v1.PartitionOverview.settings:type_name -> quorate.v1.PartitionSettings
+	22, // 28: quorate.v1.PartitionOverview.partition:type_name -> quorate.v1.Partition
+	22, // 29: quorate.v1.PartitionOverview.partitions:type_name -> quorate.v1.Partition
+	22, // 30: quorate.v1.PartitionOverview.migrations:type_name -> quorate.v1.Partition
+	24, // 31: quorate.v1.PartitionOverview.placements:type_name -> quorate.v1.Placement
+	25, // 32: quorate.v1.PartitionOverview.instances:type_name -> quorate.v1.Instance
 	0,  // 33: quorate.v1.OverviewService.GetOverview:input_type -> quorate.v1.GetOverviewRequest
 	4,  // 34: quorate.v1.OverviewService.GetOverview:output_type -> quorate.v1.GetOverviewResponse
 	34, // [34:35] is the sub-list for method output_type

@@ -42,7 +42,9 @@ type SourceState struct {
 	MonitoredItems uint32 `protobuf:"varint,7,opt,name=monitored_items,json=monitoredItems,proto3" json:"monitored_items,omitempty"`
 	// In how many nodes, types and namespaces it differed from the other servers' when this one last
 	// compared them. The set's Primary does.
-	Differences   uint32 `protobuf:"varint,8,opt,name=differences,proto3" json:"differences,omitempty"`
+	Differences uint32 `protobuf:"varint,8,opt,name=differences,proto3" json:"differences,omitempty"`
+	// The id of the source, in a list of several sources.
+	Source        string `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +133,13 @@ func (x *SourceState) GetDifferences() uint32 {
 		return x.Differences
 	}
 	return 0
+}
+
+func (x *SourceState) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
 }
 
 // ListedSource is a source of a set.
@@ -1253,7 +1262,7 @@ var File_quorate_v1_source_proto protoreflect.FileDescriptor
 const file_quorate_v1_source_proto_rawDesc = "" +
 	"\n" +
 	"\x17quorate/v1/source.proto\x12\n" +
-	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\"\x95\x02\n" +
+	"quorate.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17quorate/v1/header.proto\x1a\x18quorate/v1/options.proto\x1a quorate/v1/source_settings.proto\x1a\x19quorate/v1/topology.proto\"\xad\x02\n" +
 	"\vSourceState\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x120\n" +
@@ -1262,7 +1271,8 @@ const file_quorate_v1_source_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x123\n" +
 	"\alatency\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\alatency\x12'\n" +
 	"\x0fmonitored_items\x18\a \x01(\rR\x0emonitoredItems\x12 \n" +
-	"\vdifferences\x18\b \x01(\rR\vdifferences\"}\n" +
+	"\vdifferences\x18\b \x01(\rR\vdifferences\x12\x16\n" +
+	"\x06source\x18\t \x01(\tR\x06source\"}\n" +
 	"\fListedSource\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\tR\x03set\x12*\n" +
 	"\x06source\x18\x02 \x01(\v2\x12.quorate.v1.SourceR\x06source\x12/\n" +
