@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -31,7 +30,7 @@ func (s *Settings) LoadReceivers() (receivers []alarms.Receiver, _ error) {
 	for i, r := range s.Alarms.Receivers {
 		receiver := alarms.Receiver{Name: r.Name}
 		if w, key := r.Webhook, receiverKey(i)+".webhook"; w != (webhookSettings{}) {
-			webhook := &alarms.Webhook{URL: secretIn(w.URLFile), Token: secretIn(w.TokenFile), TLS: trusting(&f, key+".ca", w.CA)}
+			webhook := &alarms.Webhook{URL: secretIn(w.URLFile), Token: secretIn(w.TokenFile), TLS: receiverTLS(&f, key+".ca", w.CA)}
 			if w.URL != "" {
 				webhook.URL = func() (string, error) { return string(w.URL), nil }
 			}
@@ -42,7 +41,7 @@ func (s *Settings) LoadReceivers() (receivers []alarms.Receiver, _ error) {
 		} else {
 			key := receiverKey(i) + ".mail"
 			mail := r.Mail.sender(&f, key)
-			mail.Password, mail.TLS = secretIn(r.Mail.PasswordFile), trusting(&f, key+".ca", r.Mail.CA)
+			mail.Password, mail.TLS = secretIn(r.Mail.PasswordFile), receiverTLS(&f, key+".ca", r.Mail.CA)
 			if _, err := mail.Password(); err != nil {
 				f.add(key+".passwordFile", "%v", err)
 			}
@@ -68,17 +67,11 @@ func secretIn(file string) alarms.Secret {
 	}
 }
 
-// trusting returns TLS that trusts the authorities in a file, and without a file those of the system.
-func trusting(f *findings, key, file string) *tls.Config {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if file == "" {
-		return config
-	}
-	authorities, err := os.ReadFile(file)
-	if config.RootCAs = x509.NewCertPool(); err != nil {
+// receiverTLS is trusting, with what is wrong as a finding.
+func receiverTLS(f *findings, key, file string) *tls.Config {
+	config, err := trusting(file)
+	if err != nil {
 		f.add(key, "%v", err)
-	} else if !config.RootCAs.AppendCertsFromPEM(authorities) {
-		f.add(key, "%s holds no certificate in PEM", file)
 	}
 	return config
 }

@@ -2,9 +2,7 @@ package member
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 
@@ -108,15 +106,9 @@ func (t brokerTLSSettings) login(key, user, passwordFile string) (outbox.Login, 
 	if !t.Enabled {
 		return login, nil
 	}
-	login.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
-	if t.CA != "" {
-		authorities, err := os.ReadFile(t.CA)
-		if err != nil {
-			return login, fmt.Errorf("%s.tls.ca: %w", key, err)
-		}
-		if login.TLS.RootCAs = x509.NewCertPool(); !login.TLS.RootCAs.AppendCertsFromPEM(authorities) {
-			return login, fmt.Errorf("%s.tls.ca: %s holds no certificate in PEM", key, t.CA)
-		}
+	var err error
+	if login.TLS, err = trusting(t.CA); err != nil {
+		return login, fmt.Errorf("%s.tls.ca: %w", key, err)
 	}
 	if t.Cert != "" {
 		pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
