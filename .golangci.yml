@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 10m
-  build-tags: [upgrade, recipe]
+  build-tags: [upgrade, recipe, picture]
 linters:
   default: none
   enable:

@@ -81,7 +81,7 @@ gcc:
 	@.ci/need gcc:build-essential
 
 picture: chromium ## Take the README's picture of the page, from the demo on its usual ports.
-	$(GO) test -count 1 ./$(BROWSER) -run TestPicture -picture $(CURDIR)/docs/page.png
+	$(GO) test -count 1 -tags picture ./$(BROWSER) -run TestPicture -picture $(CURDIR)/docs/page.png
 
 # The page's files of others are kept in the repository, so that building needs no npm; a test compares them with their packages.
 vendor-page: $(BROWSER)/node_modules/.installed ## Copy what the web page is made of that others wrote.

@@ -1,3 +1,5 @@
+//go:build picture
+
 package browser
 
 import (
@@ -16,7 +18,7 @@ var picture = flag.String("picture", "", "write the README's picture to this `fi
 // TestPicture takes the overview of the demo, on the ports that the README names, after its Primary was killed.
 func TestPicture(t *testing.T) {
 	if *picture == "" {
-		t.Skip("`make picture` takes it")
+		t.Fatal("-picture: name the file, as `make picture` does")
 	}
 	binary, err := devgroup.Built()
 	if err != nil {
