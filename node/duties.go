@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"quorate/fsm"
 	logv1 "quorate/proto/quorate/log/v1"
@@ -34,7 +33,7 @@ func (l *Leadership) ProposeOwn(cmd *logv1.Command) bool { return l.n.own(l.ctx,
 func (n *Node) own(ctx context.Context, cmd *logv1.Command) bool {
 	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
-	outcome, err := n.proposeHere(ctx, cmd)
+	outcome, err := n.proposeHere(ctx, n.dated(cmd))
 	if err == nil {
 		if r := fsm.RefusalOf(outcome); r != nil {
 			err = r
@@ -107,7 +106,7 @@ func (n *Node) keepTime(l *Leadership) {
 		case !waiting:
 			due.Stop()
 		case wait <= 0:
-			l.ProposeOwn(&logv1.Command{WallTime: timestamppb.New(n.cfg.Clock.Wall()), Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}})
+			l.ProposeOwn(&logv1.Command{Body: &logv1.Command_Pulse{Pulse: &logv1.Pulse{}}})
 			due.Reset(dutyPause)
 			changed = nil
 		default:

@@ -34,15 +34,21 @@ func (n *Node) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Outcome,
 	return outcome, err
 }
 
+// dated gives a command the wall time that its events will have, unless it has one.
+func (n *Node) dated(cmd *logv1.Command) *logv1.Command {
+	if cmd.WallTime != nil {
+		return cmd
+	}
+	// The caller's command isn't touched: it may be sent elsewhere too.
+	return &logv1.Command{RequestId: cmd.RequestId, Actor: cmd.Actor, WallTime: timestamppb.New(n.cfg.Clock.Wall()), Body: cmd.Body}
+}
+
 func (n *Node) propose(ctx context.Context, cmd *logv1.Command) (*logv1.Outcome, error) {
 	const op = "propose"
 	if cmd.GetBody() == nil {
 		return nil, &Error{Op: op, Kind: Invalid, Err: errors.New("command has no body")}
 	}
-	if cmd.WallTime == nil {
-		// The caller's command isn't touched: it may be sent elsewhere too.
-		cmd = &logv1.Command{RequestId: cmd.RequestId, Actor: cmd.Actor, WallTime: timestamppb.New(n.cfg.Clock.Wall()), Body: cmd.Body}
-	}
+	cmd = n.dated(cmd)
 	if size := proto.Size(cmd); size > n.cfg.Limits.CommandBytes {
 		return nil, &Error{Op: op, Kind: Invalid, Err: fmt.Errorf("command has %d bytes, more than %d", size, n.cfg.Limits.CommandBytes)}
 	}
@@ -130,7 +136,7 @@ func (l *Leadership) ProposeInTerm(ctx context.Context, cmd *logv1.Command, sett
 	p := &proposal{term: l.term}
 	// Deciding may have taken seconds, in which a member may have been restarted as an older version.
 	if outcome = l.n.machine.latest.Load().state.Admit(cmd).Outcome; outcome == nil {
-		outcome, err = l.n.commit(ctx, cmd, p)
+		outcome, err = l.n.commit(ctx, l.n.dated(cmd), p)
 	}
 	switch {
 	case settled == nil:

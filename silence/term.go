@@ -71,7 +71,7 @@ func (t *term) look() {
 	if state.CommandVersion() < fsm.AlarmVersion {
 		return
 	}
-	if t.loss != nil && t.propose(&logv1.Command{Body: &logv1.Command_RecordQuorumLoss{RecordQuorumLoss: t.loss}}) {
+	if t.loss != nil && t.leadership.ProposeOwn(&logv1.Command{Body: &logv1.Command_RecordQuorumLoss{RecordQuorumLoss: t.loss}}) {
 		t.logger.Warn("the group had no quorum", "since", t.loss.GetSince().AsTime(), "until", t.loss.GetUntil().AsTime())
 		t.loss = nil
 	}
@@ -117,12 +117,12 @@ func (t *term) record(state *fsm.State, member string, l *line) {
 	switch _, known := state.Silent(member); {
 	case !known && t.silent(l):
 		begin := &logv1.BeginSilence{Member: member, Since: t.stamp(l.heard)}
-		if t.propose(&logv1.Command{Body: &logv1.Command_BeginSilence{BeginSilence: begin}}) {
+		if t.leadership.ProposeOwn(&logv1.Command{Body: &logv1.Command_BeginSilence{BeginSilence: begin}}) {
 			t.logger.Warn("a member stopped answering", "silent", member, "since", begin.GetSince().AsTime())
 		}
 	case known && l.answering && l.heard-l.back >= t.proof(state, member):
 		end := &logv1.EndSilence{Member: member, Until: t.stamp(l.back), Relapses: l.relapses}
-		if t.propose(&logv1.Command{Body: &logv1.Command_EndSilence{EndSilence: end}}) {
+		if t.leadership.ProposeOwn(&logv1.Command{Body: &logv1.Command_EndSilence{EndSilence: end}}) {
 			t.logger.Info("a member is back", "back", member, "since", end.GetUntil().AsTime())
 			l.relapses = 0
 		}
@@ -145,9 +145,4 @@ func (t *term) proof(state *fsm.State, member string) (proof time.Duration) {
 
 func (t *term) stamp(reading time.Duration) *timestamppb.Timestamp {
 	return timestamppb.New(t.wall(reading))
-}
-
-func (t *term) propose(command *logv1.Command) bool {
-	command.WallTime = timestamppb.New(t.clock.Wall())
-	return t.leadership.ProposeOwn(command)
 }
