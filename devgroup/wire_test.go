@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -123,5 +124,40 @@ func TestOthersGoOnWhileAWireLooksWhoConnects(t *testing.T) {
 	<-looking
 	if answer, _, err := established("meanwhile"); answer != "meanwhile\n" || err != nil {
 		t.Errorf("%q, %v", answer, err)
+	}
+}
+
+// A dump of sockets that asks for two ports also has those that are only bound, whatever their ports.
+func TestAWireIsNotMisledByOtherSockets(t *testing.T) {
+	bound, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(bound)
+	if err := syscall.Bind(bound, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		t.Fatal(err)
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	far, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer far.Close()
+	near, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer near.Close()
+	processes := map[string]int{"test": os.Getpid()}
+	if owner, err := ownerOf(near, processes); owner != "test" || err != nil {
+		t.Errorf("an open connection is of %q: %v", owner, err)
+	}
+	far.Close()
+	if owner, err := ownerOf(near, processes); err == nil {
+		t.Errorf("a closed one is of %q", owner)
 	}
 }
