@@ -23,6 +23,12 @@ func gopcuaServices(t *testing.T, table *compatibility, endpoint string, applica
 	ctx, cancel := context.WithTimeout(t.Context(), scenarioLimit)
 	defer cancel()
 	c := gopcuaConnect(ctx, t, endpoint)
+	// gopcua pauses its Publish requests after its last subscription and resumes with the next, by two channels that it reads in any
+	// order. So one stands throughout.
+	standing := &opcua.SubscriptionParameters{Interval: flowInterval, MaxKeepAliveCount: 1}
+	if _, err := c.Subscribe(ctx, standing, make(chan *opcua.PublishNotificationData, 100)); err != nil {
+		t.Fatal(err)
+	}
 	// Once a call was answered with a ServiceFault, gopcua's client no longer publishes for subscriptions of its own, so the
 	// steps that want faults come last.
 	own := gopcuaConnect(ctx, t, endpoint)
