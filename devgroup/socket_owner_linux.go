@@ -31,7 +31,7 @@ func ownerOf(c net.Conn, processes map[string]int) (string, error) {
 type diagRequest [56]byte
 
 func (r *diagRequest) Len() int          { return len(r) }
-func (r *diagRequest) Serialize() []byte { return r[:] }
+func (r *diagRequest) Serialize() []byte { return r[:] } //nolint:misspell // The name is that of nl.NetlinkRequestData.
 
 // inodeOf asks for the one socket that is connected from an IPv4 address to another. /proc/net/tcp
 // takes the longer the more sockets the machine has, and netlink.SocketGet may return another one.
