@@ -1,6 +1,7 @@
 package story
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -57,4 +58,24 @@ func TestAQuestionBecomesARequest(t *testing.T) {
 			t.Errorf("%+v: %v", c.question, wrong)
 		}
 	}
+}
+
+// What is understood can be typed again as it is printed; what is not gets the one message.
+func FuzzParseTime(f *testing.F) {
+	for _, text := range []string{"8h", "2 d", "22:00", "Yesterday 22:00", "2026-03-01T22:00", "2026-03-01T22:00:00+01:00", "65535d", "-1h"} {
+		f.Add(text)
+	}
+	now := time.Date(2026, 3, 29, 3, 30, 0, 0, time.UTC)
+	f.Fuzz(func(t *testing.T, text string) {
+		at, err := ParseTime(text, now)
+		if err != nil {
+			if !errors.Is(err, errTime) {
+				t.Errorf("%q: %v", text, err)
+			}
+			return
+		}
+		if again, err := ParseTime(at.In(time.UTC).Format(time.RFC3339Nano), now); err != nil || !again.Equal(at) {
+			t.Errorf("%q is %v, which is read as %v: %v", text, at, again, err)
+		}
+	})
 }
