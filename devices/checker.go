@@ -32,13 +32,11 @@ const (
 	maxAnswerBytes = 64 << 10
 )
 
-// Config is what a Checker needs. Allowed and Wall are required.
+// Config is what a Checker needs. Allowed is required.
 type Config struct {
 	Allowed *Allowed
 	// Interval is DefaultInterval if 0.
 	Interval time.Duration
-	// Wall is the wall clock.
-	Wall func() time.Time
 	// Transport makes the calls; nil means the network, with each dialled address checked.
 	Transport http.RoundTripper
 	Logger    *slog.Logger

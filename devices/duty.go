@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"quorate/clock"
 	"quorate/fsm"
 	"quorate/node"
@@ -136,9 +134,7 @@ func (w *watched) check(ctx context.Context) {
 	health := &logv1.SetAdapterHealth{Adapter: w.name, HealthUrl: w.healthURL, Unreachable: reason(err)}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	outcome, err := w.leadership.ProposeInTerm(ctx, &logv1.Command{
-		WallTime: timestamppb.New(w.checker.cfg.Wall()), Body: &logv1.Command_SetAdapterHealth{SetAdapterHealth: health},
-	}, nil)
+	outcome, err := w.leadership.ProposeInTerm(ctx, &logv1.Command{Body: &logv1.Command_SetAdapterHealth{SetAdapterHealth: health}}, nil)
 	if refusal := fsm.RefusalOf(outcome); err == nil && refusal != nil {
 		err = refusal
 	}

@@ -52,7 +52,7 @@ func (p *parts) addAdapterChecks(cfg *node.Config) (err error) {
 		return err
 	}
 	p.checker = devices.NewChecker(devices.Config{
-		Allowed: p.allowed, Interval: p.settings.Adapters.CheckInterval, Wall: cfg.Clock.Wall, Logger: p.logger,
+		Allowed: p.allowed, Interval: p.settings.Adapters.CheckInterval, Logger: p.logger,
 	})
 	p.checker.Install(cfg)
 	return nil

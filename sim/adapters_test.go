@@ -138,7 +138,7 @@ func inPlant(t *testing.T, test func(*testing.T, *plant)) {
 			id := cfg.ID
 			p.transports[id] = cfg.Transport.(*Transport)
 			c := devices.NewChecker(devices.Config{
-				Allowed: allowed, Wall: cfg.Clock.Wall,
+				Allowed:   allowed,
 				Transport: roundTripper(func(r *http.Request) (*http.Response, error) { return p.answer(id, r) }),
 			})
 			c.Install(cfg)
